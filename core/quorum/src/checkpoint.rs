@@ -34,6 +34,7 @@ pub(crate) struct Checkpoint {
     version: u16,
     /// Increases with each update. Its lowest bit is the slot that the update writes first.
     sequence: u64,
+    /// This and the next two fields repeat `meta.properties`, which has no checksum of its own.
     cluster_id: String,
     node_id: i32,
     directory_id: DirectoryId,
@@ -41,10 +42,13 @@ pub(crate) struct Checkpoint {
     pub(crate) voter_id: DirectoryId,
     /// Every entry below this offset is durable, in the log or in a snapshot.
     pub(crate) synced_end: MetadataOffset,
-    /// Every entry below this offset is durable and committed. `None` if an older release wrote the file last.
+    /// Every entry below this offset is durable and committed. `None` if an older release wrote the file
+    /// last.
     pub(crate) committed_end: Option<MetadataOffset>,
-    /// The founding of the committed entries. It outlasts damage to them.
+    /// Tells the committed entries from those of another cluster with the same id. It outlasts damage to
+    /// them.
     pub(crate) founding: Option<Founding>,
+    /// A summary of the vote file as it was last synced.
     pub(crate) vote: VoteDigest,
     /// The number of the directory that received this voter's damaged files, if it ever had any.
     pub(crate) damaged_dir: Option<u32>,
@@ -81,6 +85,8 @@ impl Checkpoint {
     pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Checkpoint>, MetadataLogError> {
         let path = directory.join(CHECKPOINT_FILE);
         let Some(bytes) = files::read(disk, &path)? else { return Ok(None) };
+
+        // A torn slot is skipped. One that is intact but not understood is an error.
         let mut slots = Vec::new();
         for json in bytes.chunks(SLOT_BYTES).take(2).filter_map(verify_slot) {
             let slot = serde_json::from_str::<Checkpoint>(json).ok().filter(|slot| slot.version == VERSION);
@@ -88,10 +94,24 @@ impl Checkpoint {
                 slot.ok_or_else(|| MetadataLogError::unsupported(&path, "written by a newer version"))?,
             );
         }
+
+        // `record_commit` raises the commit offset in one slot, without a new sequence number.
         let newest = slots.into_iter().max_by_key(|slot| (slot.sequence, slot.committed_end));
         newest.map(Some).ok_or_else(|| MetadataLogError::damaged(&path, "no slot matches its checksum"))
     }
 
+    /// The byte position of the slot that the update to this sequence number writes first, and syncs.
+    fn synced_slot(&self) -> u64 {
+        if self.sequence.is_multiple_of(2) { 0 } else { SLOT_BYTES as u64 }
+    }
+
+    /// The byte position of the other slot. The next update overwrites this one first, so that a torn write
+    /// never hits the only durable copy.
+    fn unsynced_slot(&self) -> u64 {
+        SLOT_BYTES as u64 - self.synced_slot()
+    }
+
+    /// The content of a slot. `path` is only for errors.
     fn line(&self, path: &Path) -> Result<Vec<u8>, MetadataLogError> {
         let json = serde_json::to_string(self).map_err(|error| MetadataLogError::unsupported(path, error))?;
         let line = format!("{:08x} {json}\n", crc32fast::hash(json.as_bytes()));
@@ -102,10 +122,12 @@ impl Checkpoint {
     }
 }
 
+/// The JSON in a slot, if it matches its checksum. After the first line come padding and older bytes.
 fn verify_slot(slot: &[u8]) -> Option<&str> {
     let line = slot.split(|byte| *byte == b'\n').next()?;
     let (checksum, json) = str::from_utf8(line).ok()?.split_once(' ')?;
-    (u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(json.as_bytes()))).then_some(json)
+    let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(json.as_bytes()));
+    if is_intact { Some(json) } else { None }
 }
 
 /// The open checkpoint file.
@@ -113,6 +135,7 @@ fn verify_slot(slot: &[u8]) -> Option<&str> {
 pub(crate) struct CheckpointFile {
     path: PathBuf,
     file: Arc<dyn File>,
+    /// The newest content. It is durable, except for a commit offset from `record_commit`.
     current: Checkpoint,
 }
 
@@ -127,6 +150,7 @@ impl CheckpointFile {
         let mut slot = current.line(&path)?;
         slot.resize(SLOT_BYTES, b' ');
         files::replace(disk, &path, &slot.repeat(2))?;
+
         let file = disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
         Ok(CheckpointFile { path, file, current })
     }
@@ -142,27 +166,28 @@ impl CheckpointFile {
         if next == self.current {
             return Ok(());
         }
+
         next.sequence += 1;
         let line = next.line(&self.path)?;
-        let first = next.sequence % 2;
-        self.file.write_at(&line, first * SLOT_BYTES as u64).at(DiskOp::Write, &self.path)?;
+        self.file.write_at(&line, next.synced_slot()).at(DiskOp::Write, &self.path)?;
         self.file.sync().at(DiskOp::Sync, &self.path)?;
         self.current = next;
-        self.file.write_at(&line, (1 - first) * SLOT_BYTES as u64).at(DiskOp::Write, &self.path)
+
+        // The second copy guards against later damage to the first, and needs no sync of its own.
+        self.file.write_at(&line, self.current.unsynced_slot()).at(DiskOp::Write, &self.path)
     }
 
-    /// Raises the commit offset without a sync, so only a power failure before the next update can lose it. It goes to
-    /// the slot that was not synced, which may be torn in any case.
+    /// Raises the commit offset without a sync, so only a power failure before the next update can lose it.
+    /// It goes to the slot that was not synced, which may be torn in any case.
     pub(crate) fn record_commit(&mut self, end: MetadataOffset) -> Result<(), MetadataLogError> {
+        // A majority of others can commit entries that this voter has not synced.
         let committed_end = Some(end.min(self.current.synced_end));
         if committed_end <= self.current.committed_end {
             return Ok(());
         }
+
         let next = Checkpoint { committed_end, ..self.current.clone() };
-        let second = 1 - next.sequence % 2;
-        self.file
-            .write_at(&next.line(&self.path)?, second * SLOT_BYTES as u64)
-            .at(DiskOp::Write, &self.path)?;
+        self.file.write_at(&next.line(&self.path)?, next.unsynced_slot()).at(DiskOp::Write, &self.path)?;
         self.current = next;
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! The nodes of other foundings that keep contacting this controller, and what follows from that.
 //!
-//! Refusing them protects the metadata, but not the clients:
+//! Whenever all configured voters start empty, they *found* a cluster, so one cluster id can have several
+//! *foundings*. A node of another founding *claims* this controller by treating it as one of its own.
+//!
+//! Refusing such nodes protects the metadata, but not the clients:
 //!
 //! 1. A cluster grows from one voter to three. The file of the first still lists only itself.
 //! 2. That node loses its disk, and founds a second cluster at an address that all clients know.
 //! 3. It acknowledges their writes, which are lost when it is emptied and rejoins.
 //!
-//! So a sole voter refuses clients while the real cluster claims it. Nothing less may stop a cluster, because a
-//! forgotten node of a discarded one makes claims too.
+//! So a sole voter refuses clients while the real cluster claims it. Nothing less may stop a cluster, because
+//! a forgotten node of a discarded one makes claims too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,11 +18,12 @@ use std::time::Duration;
 
 use minikafka_model::{BrokerId, ControllerId, Founding, FoundingMismatch, Mono};
 
-/// Longer than an election in the other cluster.
+/// How long a claim lasts after a contact. It outlasts an election in the other cluster.
 const LIFETIME: Duration = Duration::from_secs(5);
+/// Beyond this many, the least serious claim is dropped.
 const MAX_CLAIMS: usize = 64;
 
-/// A node that takes this controller for one of its own.
+/// A node that takes this controller for one of its own. The variants are ordered, the most serious first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claimant {
     /// An active controller that names this one as a voter.
@@ -70,6 +74,8 @@ impl Claim {
     }
 
     /// Whether the brokers of this controller must refuse clients, if it is the only voter.
+    ///
+    /// The older founding counts as the real cluster, and its leader shows that it still has a quorum.
     pub fn suspends_sole_voter(&self) -> bool {
         matches!(self.claimant, Claimant::Leader(_)) && self.mismatch.other.is_older_than(self.mismatch.own)
     }
@@ -80,7 +86,8 @@ impl Claim {
 pub struct Claims(BTreeMap<Claimant, (Founding, Mono)>);
 
 impl Claims {
-    /// Records a contact. The foundings are compared later, because this controller may be about to get its own.
+    /// Records a contact. The foundings are compared later, because this controller may be about to get its
+    /// own.
     pub fn record(&mut self, now: Mono, claimant: Claimant, founding: Founding) {
         self.0.retain(|_, (_, last)| now.since(*last) < LIFETIME);
         self.0.insert(claimant, (founding, now));
@@ -89,14 +96,15 @@ impl Claims {
         }
     }
 
-    /// The claims that have not ended, the gravest first.
+    /// The claims that have not expired, the most serious first, and one for each node of another founding.
     pub fn current(&self, now: Mono, own: Option<Founding>) -> Vec<Claim> {
         let recent = self.0.iter().filter(|(_, (_, last))| now.since(*last) < LIFETIME);
         let claims = recent.filter_map(|(claimant, (founding, _))| {
-            Some(Claim { claimant: *claimant, mismatch: Founding::check(own, Some(*founding)).err()? })
+            let mismatch = Founding::check(own, Some(*founding)).err()?;
+            Some(Claim { claimant: *claimant, mismatch })
         });
 
-        // One process makes several kinds of request.
+        // One process makes several kinds of request. Only its most serious claim is kept.
         let mut nodes = BTreeSet::new();
         claims.filter(|claim| nodes.insert((claim.claimant.node_id(), claim.mismatch.other))).collect()
     }

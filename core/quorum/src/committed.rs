@@ -1,4 +1,12 @@
-//! The committed metadata: entries applied in order to an image.
+//! The committed metadata: entries applied in order to an image. Every controller has it, active or not.
+//!
+//! The engine reports each append, truncation and commit of Raft. After a restart the log looks like this:
+//!
+//! ```text
+//! │ snapshot │ entries from before the restart │ entries appended since │
+//!            │ read from disk when committed   │ kept in `tail`         │
+//!            └── `applied` starts here, and follows the commit offset
+//! ```
 
 use std::collections::VecDeque;
 
@@ -15,11 +23,13 @@ const READ_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Committed {
+    /// The metadata after the entries before `applied`.
     pub(crate) image: Image,
     /// The offset after the last applied entry.
     pub(crate) applied: MetadataOffset,
     /// Entries that this process appended and has not applied, so that applying them reads no file.
     tail: VecDeque<Entry>,
+    /// The size of the applied entries that are in no snapshot. It is 0 only if there are none.
     pub(crate) bytes_since_snapshot: u64,
 }
 
@@ -33,7 +43,7 @@ impl Committed {
         Committed::at(cluster, image, log.start())
     }
 
-    /// Starts from the image of the entries before `applied`.
+    /// Starts from the image of the entries before `applied`, unless it belongs to another cluster.
     pub(crate) fn at(
         cluster: &ClusterId,
         image: Image,
@@ -47,14 +57,18 @@ impl Committed {
         Ok(Committed { image, applied, tail: VecDeque::new(), bytes_since_snapshot: 0 })
     }
 
+    /// Keeps entries that were written to the log until they are committed.
     pub(crate) fn appended(&mut self, entries: &[Entry]) {
         self.tail.extend(entries.iter().cloned());
     }
 
+    /// Forgets the entries from `to` on, which a new leader replaces.
     pub(crate) fn truncated(&mut self, to: MetadataOffset) {
+        debug_assert!(to >= self.applied, "an applied entry is never truncated");
         self.tail.retain(|entry| entry.offset < to);
     }
 
+    /// Whether an entry with metadata records was appended since the log was opened, and is not applied yet.
     pub(crate) fn has_uncommitted_commands(&self) -> bool {
         self.tail.iter().any(|entry| matches!(entry.payload, Payload::Command(_)))
     }
@@ -66,8 +80,10 @@ impl Committed {
         log: &MetadataLog,
         mut report: impl FnMut(Entry, Option<Delta>),
     ) -> Result<(), QuorumError> {
-        let replay_end = self.tail.front().map_or(end, |entry| entry.offset.min(end));
         assert!(end <= log.end(), "offset {end} is committed, but the log ends at {}", log.end());
+
+        // The entries before the tail are only on disk.
+        let replay_end = self.tail.front().map_or(end, |entry| entry.offset.min(end));
         while self.applied < replay_end {
             let entries = log.entries(self.applied, READ_BYTES)?;
             for entry in entries.into_iter().take_while(|entry| entry.offset < replay_end) {
@@ -75,6 +91,7 @@ impl Committed {
                 report(entry, None);
             }
         }
+
         while let Some(entry) = self.tail.pop_front_if(|entry| entry.offset < end) {
             let delta = self.apply_one(&entry)?;
             report(entry, delta);
@@ -83,6 +100,9 @@ impl Committed {
     }
 
     fn apply_one(&mut self, entry: &Entry) -> Result<Option<Delta>, QuorumError> {
+        debug_assert_eq!(entry.offset, self.applied, "entries are applied once, in order and without gaps");
+
+        // With the byte for its kind, even an empty entry counts.
         self.bytes_since_snapshot += entry.payload.len() as u64 + 1;
         self.applied = entry.offset.next();
         apply_entry(&mut self.image, entry)
@@ -108,6 +128,7 @@ fn apply_entry(image: &mut Image, entry: &Entry) -> Result<Option<Delta>, Quorum
         image.advance(at);
         return Ok(None);
     };
+
     let records =
         decode_records(bytes).map_err(|source| QuorumError::Decode { offset: at.offset, source })?;
     Ok(Some(image.apply(at, &records)?))

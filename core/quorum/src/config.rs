@@ -36,6 +36,7 @@ pub struct EngineConfig {
 }
 
 impl EngineConfig {
+    /// Whether only one voter is configured. The voter set in the log may have grown since.
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.voters.len() == 1
     }

@@ -1,8 +1,19 @@
 //! Opens a metadata directory: formats a new one, verifies an existing one, and resets a damaged one.
 //!
 //! Raft is safe only if a voter keeps what it synced. A voter that lost any of it moves its files aside and
-//! takes a new directory id, so that the quorum ignores it until a majority has admitted that id. Nothing
-//! is written until verification has finished.
+//! takes a new directory id, so that the quorum ignores it until a majority has admitted that id. No log
+//! or vote is changed until verification has finished.
+//!
+//! The *checkpoint* (`quorum-checkpoint`) records what was synced, and so tells a loss from a harmless crash:
+//!
+//! ```text
+//! The checkpoint says that the entries 0 to 4 are synced.
+//! 0 1 2 3 4 5 ?    A torn tail. Entry 6 was never acknowledged, and is cut off.
+//! 0 1 2 ?          Damage. A commit may have counted on the entries 3 and 4.
+//! ```
+//!
+//! The checkpoint also has the *founding*, which tells this cluster from another with the same cluster id.
+//! A directory of format version 1 has no checkpoint, and gets one when it is first opened.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,15 +34,17 @@ use crate::error::{At, MetadataLogError, QuorumError, catch_damage};
 use crate::event::QuorumEvent;
 use crate::files::{self, FORCE_RECOVERY_FILE, LOG_DIR};
 use crate::metadata_log::{MetadataLog, refuse_kafka_log};
-use crate::scan::Scan;
+use crate::scan::{Repair, Scan};
 use crate::seeded::SeededBug;
 use crate::store::Store;
 use crate::vote_file::{VOTE_FILE, Vote, VoteDigest, VoteFile};
 
+/// What the engine needs to open its metadata directory, at a start and after a failed read.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) config: EngineConfig,
+    /// A seeded bug, set only in tests.
     pub(crate) bug: Option<SeededBug>,
 }
 
@@ -47,11 +60,12 @@ impl Directory {
         self.config.directory.join(name)
     }
 
+    /// Whether the operator wants to restart a lost quorum from this directory (`recovery.rs`).
     pub(crate) fn recovery_requested(&self) -> Result<bool, MetadataLogError> {
         files::exists(&*self.disk, &self.path(FORCE_RECOVERY_FILE))
     }
 
-    /// Opens the store and reports each repair in `events`.
+    /// Opens the store, and returns it with the saved vote. Each repair is reported in `events`.
     pub(crate) fn open(
         &self,
         rng: &mut StdRng,
@@ -61,13 +75,19 @@ impl Directory {
         let disk = &*self.disk;
         let root = &self.config.directory;
         refuse_kafka_log(disk, root)?;
+
+        // The owner is checked first, by whichever file is intact: another node's directory must not be
+        // reset.
         let checkpoint = catch_damage(Checkpoint::read(disk, root))?.ok().flatten();
         let meta = match &checkpoint {
             Some(checkpoint) => Some(checkpoint.meta()),
             None => catch_damage(self.read_meta())?.ok().flatten(),
         };
-        meta.as_ref().map_or(Ok(()), |meta| self.check_owner(meta))?;
+        if let Some(meta) = &meta {
+            self.check_owner(meta)?;
+        }
         self.check_recovery_voters()?;
+
         let founding = checkpoint.as_ref().and_then(|checkpoint| checkpoint.founding);
         if let Some(unfinished) = checkpoint.filter(|checkpoint| checkpoint.formatting) {
             self.format(unfinished)?;
@@ -75,24 +95,38 @@ impl Directory {
             // A malformed file may be a broker's only record of its directory id, so it is an error here.
             self.format(self.new_identity(self.read_meta()?, rng)?)?;
         }
-        let Verified { mut checkpoint, vote, scan } = match catch_damage(self.verify())? {
+
+        let verified = match catch_damage(self.verify())? {
             Ok(verified) => verified,
             Err(damage) => {
                 events.push(self.reset(damage, meta, founding, rng)?);
                 self.verify()?
             }
         };
-        events
-            .extend(scan.repairs().map(|(reason, text)| QuorumEvent::storage(self.config.id, reason, text)));
+
+        for Repair { reason, text } in verified.scan.repairs() {
+            events.push(QuorumEvent::storage(self.config.id, reason, text));
+        }
+        self.open_verified(verified, now)
+    }
+
+    /// Repairs and syncs the log, and writes a checkpoint for what the files hold now.
+    fn open_verified(&self, verified: Verified, now: WallMs) -> Result<(Store, HardState), QuorumError> {
+        let Verified { mut checkpoint, vote, scan } = verified;
+
+        // An older release has stored no commit offset, so only the snapshot is known to be committed.
         if checkpoint.committed_end.is_none() {
             checkpoint.committed_end = Some(scan.start());
             checkpoint.founding = founding_of_older_release(&scan, checkpoint.meta().cluster);
         }
+
         let log = MetadataLog::from_scan(&self.disk, scan, now)?;
         checkpoint.synced_end = log.end();
         checkpoint.vote = VoteDigest::of(&vote.state);
-        let checkpoint = CheckpointFile::create(disk, root, checkpoint)?;
+        let checkpoint = CheckpointFile::create(&*self.disk, &self.config.directory, checkpoint)?;
         let store = Store { log, vote: self.vote_file(), checkpoint };
+
+        // This comes last, because a vote with a checksum but without a checkpoint counts as damage.
         if !vote.has_checksum {
             store.vote.save(&vote.state)?;
         }
@@ -103,20 +137,26 @@ impl Directory {
     fn known_voters(&self) -> Result<BTreeSet<ControllerId>, MetadataLogError> {
         let scan = Scan::salvage(&*self.disk, &self.config.directory)?;
         let mut sets = Vec::from_iter(scan.last_voters());
+        // The best log may be one that was moved aside, with a vote file of its own.
         for directory in scan.dir.parent().into_iter().chain([&*self.config.directory]) {
-            sets.extend(
-                catch_damage(VoteFile::new(&self.disk, directory).load())?.unwrap_or_default().voters,
-            );
+            let vote = catch_damage(VoteFile::new(&self.disk, directory).load())?.unwrap_or_default();
+            sets.extend(vote.voters);
         }
-        let dynamic = sets.into_iter().max_by_key(|set| set.offset).filter(|set| set.voters.is_dynamic());
-        Ok(dynamic.map_or_else(|| self.config.voters.clone(), |set| set.voters.ids().collect()))
+
+        // Only a dynamic set (KIP-853) can differ from the configuration.
+        match sets.into_iter().max_by_key(|set| set.offset) {
+            Some(newest) if newest.voters.is_dynamic() => Ok(newest.voters.ids().collect()),
+            _ => Ok(self.config.voters.clone()),
+        }
     }
 
-    /// A forced recovery waits for the configured voters. Any others could still be running as a quorum.
+    /// Refuses a forced recovery unless the configuration lists the current voters. The recovery waits only
+    /// for the configured ones, so any others could still be running as a quorum.
     fn check_recovery_voters(&self) -> Result<(), QuorumError> {
         if !self.recovery_requested()? {
             return Ok(());
         }
+
         let known = self.known_voters()?;
         if known.is_empty() || known != self.config.voters {
             return Err(QuorumError::RecoveryNeedsVoters { known: known.iter().map(|id| id.0).collect() });
@@ -128,6 +168,7 @@ impl Directory {
         VoteFile::new(&self.disk, &self.config.directory)
     }
 
+    /// Reads `meta.properties`; `None` if it is missing. A file that is not understood counts as damaged.
     fn read_meta(&self) -> Result<Option<MetaProperties>, MetadataLogError> {
         LogDirectory::read_meta(&*self.disk, &self.config.directory).map_err(|error| match error {
             LogError::Malformed { path, line, why } => {
@@ -142,6 +183,7 @@ impl Directory {
         })
     }
 
+    /// Refuses the directory of another cluster or node.
     fn check_owner(&self, meta: &MetaProperties) -> Result<(), QuorumError> {
         if let Some(configured) = self.config.cluster_id.clone().filter(|id| *id != meta.cluster.0) {
             return Err(QuorumError::OtherCluster { found: meta.cluster.clone(), configured });
@@ -160,45 +202,65 @@ impl Directory {
 
     /// Checks the files against each other. Lost state is a [`MetadataLogError::Malformed`].
     fn verify(&self) -> Result<Verified, MetadataLogError> {
-        let damaged = |name, what: &str| MetadataLogError::damaged(&self.path(name), what);
-        let missing = |name| damaged(name, "the file is missing");
+        let missing = |name| self.damaged(name, "the file is missing");
         let checkpoint = Checkpoint::read(&*self.disk, &self.config.directory)?;
         let meta = self.read_meta()?.ok_or_else(|| missing(META_PROPERTIES))?;
         let scan = Scan::read(&*self.disk, &self.path(LOG_DIR))?;
         let vote = match self.vote_file().read()? {
+            // A voter saves a term before it appends an entry.
             None if scan.end() > MetadataOffset::ZERO => return Err(missing(VOTE_FILE)),
             vote => vote.unwrap_or_default(),
         };
+
         let verify = true;
         seeded_bug!(self.bug, DamageCutAsTornTail => let verify = false);
         let (checkpoint, scan) = match checkpoint {
             Some(checkpoint) if !verify => (checkpoint, scan),
             Some(checkpoint) => {
-                if meta != checkpoint.meta() {
-                    let lines = checkpoint.meta().to_text().trim_end().replace('\n', ", ");
-                    return Err(damaged(META_PROPERTIES, &format!("the file was written with {lines}")));
-                }
-                // After a crash the vote file can be one write ahead of the checkpoint.
-                let found = VoteDigest::of(&vote.state);
-                let synced = checkpoint.vote;
-                if found != synced && !(vote.has_checksum && found.is_newer_than(&synced)) {
-                    let what = format!("it does not hold the vote that was synced in term {}", synced.term);
-                    return Err(damaged(VOTE_FILE, &what));
-                }
+                self.verify_meta(&meta, &checkpoint)?;
+                self.verify_vote(&vote, &checkpoint)?;
                 let scan = scan.require(checkpoint.synced_end)?;
                 (checkpoint, scan)
             }
+            // A vote with a checksum is only ever written beside a checkpoint.
             None if vote.has_checksum => return Err(missing(CHECKPOINT_FILE)),
             None => {
                 let scan = self.verify_version_1(&meta, &vote.state, scan)?;
                 (Checkpoint::new(meta), scan)
             }
         };
+
         if scan.last_term() > vote.state.term {
             let what = format!("it has term {}, but the log has term {}", vote.state.term, scan.last_term());
-            return Err(damaged(VOTE_FILE, &what));
+            return Err(self.damaged(VOTE_FILE, &what));
         }
         Ok(Verified { checkpoint, vote, scan })
+    }
+
+    /// Requires the `meta.properties` of which the checkpoint has a copy.
+    fn verify_meta(&self, meta: &MetaProperties, checkpoint: &Checkpoint) -> Result<(), MetadataLogError> {
+        if *meta != checkpoint.meta() {
+            let lines = checkpoint.meta().to_text().trim_end().replace('\n', ", ");
+            return Err(self.damaged(META_PROPERTIES, &format!("the file was written with {lines}")));
+        }
+        Ok(())
+    }
+
+    /// Requires the vote that the checkpoint records, or an intact later one: the vote file is written first,
+    /// so a crash can leave it one write ahead.
+    fn verify_vote(&self, vote: &Vote, checkpoint: &Checkpoint) -> Result<(), MetadataLogError> {
+        let found = VoteDigest::of(&vote.state);
+        let synced = checkpoint.vote;
+        let is_ahead = vote.has_checksum && found.is_newer_than(&synced);
+        if found != synced && !is_ahead {
+            let what = format!("it does not hold the vote that was synced in term {}", synced.term);
+            return Err(self.damaged(VOTE_FILE, &what));
+        }
+        Ok(())
+    }
+
+    fn damaged(&self, name: &str, what: &str) -> MetadataLogError {
+        MetadataLogError::damaged(&self.path(name), what)
     }
 
     /// Format version 1 has no checkpoint, so this relies on what the files say about each other.
@@ -213,26 +275,33 @@ impl Directory {
         if scan.defect.is_some() && !self.config.is_sole_voter() {
             return Err(scan.into_damage("the last batch is incomplete"));
         }
+
+        // The vote file repeats a committed voter set, so the log or the snapshot must have the same one.
         let Some(set) = &vote.voters else { return Ok(scan) };
         let scan = scan.require(MetadataOffset(set.offset.0.saturating_add(1)))?;
-        let matches = match scan.entries.iter().find(|entry| entry.offset == set.offset) {
+        let log_has_set = match scan.entries.iter().find(|entry| entry.offset == set.offset) {
             Some(entry) => entry.payload == Payload::Voters(set.voters.clone()),
             None => scan.snapshot.as_ref().is_some_and(|snapshot| snapshot.info.voters == *set),
         };
-        if !matches || vote.voted_for.is_some_and(|id| set.voters.directory(id).is_none()) {
+        let voted_for_non_voter = vote.voted_for.is_some_and(|id| set.voters.directory(id).is_none());
+        if !log_has_set || voted_for_non_voter {
             let what = format!("it does not match the voters at offset {} of the log", set.offset);
-            return Err(MetadataLogError::damaged(&self.path(VOTE_FILE), what));
+            return Err(self.damaged(VOTE_FILE, &what));
         }
+
+        // Among several voters, another directory id may just await its admission. A sole voter has nobody to
+        // admit it, so its id must have been altered.
         match set.voters.directory(self.config.id) {
             Some(known) if known != meta.directory && set.voters.0.len() == 1 => {
                 let what = format!("the file was written with directory.id={known}");
-                Err(MetadataLogError::damaged(&self.path(META_PROPERTIES), what))
+                Err(self.damaged(META_PROPERTIES, &what))
             }
             _ => Ok(scan),
         }
     }
 
-    /// Moves the damaged files aside and formats the directory with a new id.
+    /// Moves the damaged files aside and formats the directory with a new id. It keeps its founding, so
+    /// that it rejoins only the same cluster. Returns the event that reports this.
     fn reset(
         &self,
         damage: MetadataLogError,
@@ -240,28 +309,23 @@ impl Directory {
         founding: Option<Founding>,
         rng: &mut StdRng,
     ) -> Result<QuorumEvent, QuorumError> {
-        if self.known_voters()? == [self.config.id].into() && !self.recovery_requested()? {
+        // A sole voter has nobody to copy from, so only the operator may accept the loss.
+        let is_sole_voter = self.known_voters()? == [self.config.id].into();
+        if is_sole_voter && !self.recovery_requested()? {
             let marker = self.path(FORCE_RECOVERY_FILE);
             return Err(QuorumError::SoleVoterDamaged { damage: Box::new(damage), marker });
         }
+
         let meta = match meta {
             Some(meta) => meta,
-            None => {
-                // In format version 1 the voter set has the id that a broker in this directory uses.
-                let voters = catch_damage(self.vote_file().load())?.unwrap_or_default().voters;
-                let known = voters.and_then(|set| set.voters.directory(self.config.id));
-                MetaProperties {
-                    cluster: ClusterId(self.config.cluster_id.clone().ok_or(QuorumError::NoClusterId)?),
-                    node: self.config.id.0,
-                    directory: known.unwrap_or_else(|| DirectoryId(random_uuid(rng))),
-                }
-            }
+            None => self.reconstruct_meta(rng)?,
         };
         let last = files::damaged_dirs(&*self.disk, &self.config.directory)?.into_iter().max();
         let number = last.unwrap_or(0).saturating_add(1);
         let mut checkpoint = self.new_identity(Some(meta), rng)?;
         checkpoint.damaged_dir = Some(number);
         checkpoint.founding = founding;
+
         let text = format!(
             "the metadata is damaged: {damage}. Moved the files to {} and took the new directory id {}; this \
              controller does not vote until the quorum has admitted it again",
@@ -272,25 +336,46 @@ impl Directory {
         Ok(QuorumEvent::storage(self.config.id, QuorumEvent::DAMAGED, text))
     }
 
-    /// An empty log always gets a new voter id, even if `meta.properties` survived the loss of the rest.
+    /// The content of `meta.properties` when both it and the checkpoint are lost.
+    fn reconstruct_meta(&self, rng: &mut StdRng) -> Result<MetaProperties, QuorumError> {
+        // In format version 1 the voter set has the id that a broker in this directory uses.
+        let voters = catch_damage(self.vote_file().load())?.unwrap_or_default().voters;
+        let known = voters.and_then(|set| set.voters.directory(self.config.id));
+
+        Ok(MetaProperties {
+            cluster: ClusterId(self.config.cluster_id.clone().ok_or(QuorumError::NoClusterId)?),
+            node: self.config.id.0,
+            directory: known.unwrap_or_else(|| DirectoryId(random_uuid(rng))),
+        })
+    }
+
+    /// The checkpoint with which to format the directory. An empty log always gets a new voter id, even if
+    /// `meta.properties` has survived: under the old id, the quorum would rely on votes and entries that are
+    /// gone.
     fn new_identity(&self, old: Option<MetaProperties>, rng: &mut StdRng) -> Result<Checkpoint, QuorumError> {
         let node = self.config.id.0;
         let directory = DirectoryId(random_uuid(rng));
         let mut checkpoint = Checkpoint::new(match old {
+            // The broker's replicas are assigned to the old directory id, so only the voter id changes.
             Some(old) if self.config.shared_with_broker => old,
             Some(old) => MetaProperties { directory, ..old },
             None => {
-                let drawn = self.config.is_sole_voter().then(|| random_uuid(rng).to_string());
+                // Several voters would each draw another cluster id, so theirs must be configured.
+                let drawn =
+                    if self.config.is_sole_voter() { Some(random_uuid(rng).to_string()) } else { None };
                 let cluster = self.config.cluster_id.clone().or(drawn).ok_or(QuorumError::NoClusterId)?;
                 MetaProperties { cluster: ClusterId(cluster), node, directory }
             }
         });
+
         checkpoint.voter_id = directory;
         checkpoint.committed_end = Some(MetadataOffset::ZERO);
         checkpoint.formatting = true;
         Ok(checkpoint)
     }
 
+    /// Gives the directory the identity in `checkpoint`, and moves damaged files aside if that says so.
+    ///
     /// Writing the checkpoint commits the new identity. The steps after it can be repeated after a crash.
     fn format(&self, checkpoint: Checkpoint) -> Result<(), MetadataLogError> {
         let disk = &*self.disk;
@@ -299,35 +384,51 @@ impl Directory {
         if let Some(parent) = root.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             files::sync_dir(disk, parent)?;
         }
+
         let mut file = CheckpointFile::create(disk, root, checkpoint)?;
         if let Some(number) = file.get().damaged_dir {
-            let aside = files::damaged_dir(root, number);
-            disk.create_dir(&aside).at(DiskOp::CreateDir, &aside)?;
-            files::sync_dir(disk, root)?;
-            for name in [LOG_DIR, VOTE_FILE] {
-                let from = self.path(name);
-                files::if_found(disk.rename(&from, &aside.join(name))).at(DiskOp::Rename, &from)?;
-            }
-            let copy = aside.join(META_PROPERTIES);
-            if let Some(bytes) = files::read(disk, &self.path(META_PROPERTIES))?
-                && !files::exists(disk, &copy)?
-            {
-                files::replace(disk, &copy, &bytes)?;
-            }
-            files::sync_dir(disk, &aside)?;
+            self.move_aside(number)?;
         }
         files::replace(disk, &self.path(META_PROPERTIES), file.get().meta().to_text().as_bytes())?;
         file.update(|checkpoint| checkpoint.formatting = false)
     }
+
+    /// Moves the log and the vote to `metadata-damaged.NUMBER`, where a forced recovery can still find them.
+    fn move_aside(&self, number: u32) -> Result<(), MetadataLogError> {
+        let disk = &*self.disk;
+        let root = &self.config.directory;
+        let aside = files::damaged_dir(root, number);
+        disk.create_dir(&aside).at(DiskOp::CreateDir, &aside)?;
+        files::sync_dir(disk, root)?;
+
+        for name in [LOG_DIR, VOTE_FILE] {
+            let from = self.path(name);
+            files::if_found(disk.rename(&from, &aside.join(name))).at(DiskOp::Rename, &from)?;
+        }
+
+        // A broker may share this file, so it is only copied. In a repetition it may already be the new one.
+        let copy = aside.join(META_PROPERTIES);
+        if let Some(bytes) = files::read(disk, &self.path(META_PROPERTIES))?
+            && !files::exists(disk, &copy)?
+        {
+            files::replace(disk, &copy, &bytes)?;
+        }
+        files::sync_dir(disk, &aside)
+    }
 }
 
-/// An older release drops the founding from the checkpoint, even if it then refuses to start. The log still shows how
-/// the cluster began, but not whether an id that it got later was committed.
+/// Finds the founding in the log, because an older release drops it from the checkpoint, even if it then
+/// refuses to start.
+///
+/// An id counts only if the cluster has had it from its beginning. One that an upgrade added later may be in
+/// an uncommitted entry, and a new leader could choose another.
 fn founding_of_older_release(scan: &Scan, cluster: ClusterId) -> Option<Founding> {
     let founding = replay(scan, cluster).ok()?.founding()?;
-    Some(if founding.differs_from(Founding::WITHOUT_ID) { founding } else { Founding::WITHOUT_ID })
+    let began_with_id = founding.differs_from(Founding::WITHOUT_ID);
+    Some(if began_with_id { founding } else { Founding::WITHOUT_ID })
 }
 
+/// Draws until the bits make an id that Kafka would generate.
 fn random_uuid(rng: &mut StdRng) -> Uuid {
     loop {
         if let Some(uuid) = Uuid::from_random(rng.random()) {

@@ -34,8 +34,8 @@ pub struct Commit {
     pub founding: Option<Founding>,
 }
 
-/// Reads the checkpoint of a metadata directory. `None` if it has none, or one of a release that did not store the
-/// commit offset.
+/// Reads the checkpoint of a metadata directory. `None` if it has none, or one of a release that did not
+/// store the commit offset.
 ///
 /// # Errors
 /// The checkpoint cannot be read.

@@ -4,6 +4,8 @@
 //! covers neither, so readers know which offset to expect and the record's key repeats the term. The value
 //! is the kind (one byte) and the content. Entries of format version 1 have no key.
 
+use std::ops::Range;
+
 use bytes::{Buf, Bytes, BytesMut};
 use minikafka_model::batch::{
     Batch, BatchBuilder, BatchError, BatchHeader, CompressionType, Records, Replicated,
@@ -11,6 +13,11 @@ use minikafka_model::batch::{
 use minikafka_model::{MetadataOffset, Offset, Term, WallMs};
 use minikafka_raft::{Entry, LogReadError, Payload, PayloadError};
 use minikafka_storage::{LogReader, ReadLimit};
+
+/// Where a batch header has its base offset.
+const BASE_OFFSET: Range<usize> = 0..8;
+/// Where a batch header has its leader epoch.
+const LEADER_EPOCH: Range<usize> = 12..16;
 
 /// Why bytes are not the expected entry.
 #[derive(Debug, thiserror::Error)]
@@ -35,30 +42,36 @@ pub(crate) struct Decoded {
     pub(crate) term_verified: bool,
 }
 
+/// Builds the batch of an entry, with `now` as its timestamp.
 pub(crate) fn encode(entry: &Entry, now: WallMs) -> std::io::Result<Batch<Replicated>> {
     let term = entry.term.0.to_be_bytes();
     let value = [&[entry.payload.kind()][..], &entry.payload.content()].concat();
     let mut builder = BatchBuilder::new();
     builder.push(now.0, Some(&term), Some(&value), &[]);
     let mut batch = BytesMut::from(builder.finish(CompressionType::None, None)?);
-    batch[0..8].copy_from_slice(&entry.offset.0.to_be_bytes());
-    batch[12..16].copy_from_slice(&term);
+
+    // Both fields are outside the CRC, so they can be set afterwards.
+    batch[BASE_OFFSET].copy_from_slice(&entry.offset.0.to_be_bytes());
+    batch[LEADER_EPOCH].copy_from_slice(&term);
     Batch::from_leader(batch.freeze()).map_err(std::io::Error::other)
 }
 
 /// Verifies and decodes the entry at the start of `bytes`, which must have this offset.
 pub(crate) fn decode(bytes: &Bytes, offset: MetadataOffset) -> Result<Decoded, EntryError> {
     let header = BatchHeader::parse(bytes)?;
+    // The offset after the largest one would overflow.
     if header.base_offset.0 != offset.0 || offset.0 == i64::MAX {
         return Err(EntryError::Offset(header.base_offset));
     }
     header.verify(bytes)?;
+
     let term = Term(header.leader_epoch.ok_or(EntryError::Term)?.0);
     let record = Records::of(&bytes.slice(..header.size)).ok().and_then(|mut records| records.next()?.ok());
     let record = record.ok_or(EntryError::Record)?;
     if record.key.as_ref().is_some_and(|key| key[..] != term.0.to_be_bytes()) {
         return Err(EntryError::Term);
     }
+
     let mut value = record.value.filter(|value| !value.is_empty()).ok_or(EntryError::Record)?;
     let payload = Payload::from_parts(value.get_u8(), value)?;
     let entry = Entry { offset, term, payload };
@@ -78,6 +91,7 @@ pub fn read_entries(
     let failed = |offset, why: &dyn std::fmt::Display| LogReadError(format!("at offset {offset}: {why}"));
     let limit = ReadLimit { max_bytes, upto: Offset(upto.0), at_least_one: true };
     let mut bytes = log.read(Offset(from.0), limit).map_err(|error| failed(from, &error))?.records;
+
     let mut entries = Vec::new();
     let mut offset = from;
     while !bytes.is_empty() {

@@ -1,4 +1,9 @@
-//! The errors of this crate.
+//! The errors of this crate. Their kind decides what a controller does:
+//!
+//! - After a lack of space or file descriptors, the write is repeated.
+//! - Damaged files are moved aside when the directory is opened, if other voters have the metadata.
+//! - An entry that cannot be read back makes the engine open its directory again.
+//! - Anything else stops the node. That includes an intact file of a newer release, which is not damage.
 
 use std::fmt::Display;
 use std::io;

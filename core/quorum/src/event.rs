@@ -7,6 +7,7 @@ use minikafka_model::ControllerId;
 use minikafka_raft::RaftEvent;
 use serde::Serialize;
 
+/// Any event of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum ControllerEvent {
@@ -24,6 +25,7 @@ pub struct QuorumEvent {
     pub kind: &'static str,
     /// A short word that programs may compare.
     pub reason: &'static str,
+    /// The controller that reports it.
     pub controller: ControllerId,
     /// The text for the log.
     #[serde(skip)]
@@ -48,6 +50,7 @@ impl QuorumEvent {
         QuorumEvent { kind: "quorum_election", reason: "unreachable-for-brokers", controller, sentence }
     }
 
+    /// Whether it reports damaged files. A torn tail after a crash is not damage.
     pub(crate) fn is_damage(&self) -> bool {
         [QuorumEvent::DAMAGED, QuorumEvent::COVERED].contains(&self.reason)
     }

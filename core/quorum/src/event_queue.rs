@@ -1,5 +1,13 @@
 //! The controller event queue: passes commands to [`Control`] and holds each response until it is committed.
 //!
+//! ```text
+//! push ──► waiting ── decide ──► pending ── committed ──► replies
+//!             │                     └── timeout or resignation: "the outcome is unknown"
+//!             └── timeout or resignation: not executed
+//! ```
+//!
+//! The engine proposes the entries of each [`Batch`] to Raft, and reports commits and changes of role.
+//!
 //! A response without records waits for every earlier decision, because it may depend on them. An error
 //! says whether the command can still take effect.
 
@@ -16,7 +24,7 @@ use crate::feed::Feed;
 
 /// Commands beyond this many undecided ones are refused.
 const MAX_WAITING: usize = 4096;
-/// Nothing is decided while this many responses wait for their commit.
+/// No command is decided while this many responses wait for their commit.
 const MAX_PENDING: usize = 8192;
 /// Entries in one proposal.
 const MAX_BATCH_ENTRIES: usize = 256;
@@ -35,10 +43,12 @@ pub struct CommandError {
 }
 
 impl CommandError {
+    /// The command has had no effect, and will have none.
     pub(crate) fn not_done(code: ErrorCode, cause: &str) -> CommandError {
         CommandError { code, message: format!("{cause}; {NOT_EXECUTED}") }
     }
 
+    /// The command was decided, and this leader or the next may still commit its entry.
     fn unknown(code: ErrorCode, cause: &str) -> CommandError {
         CommandError { code, message: format!("{cause}; the outcome is unknown, it may still be committed") }
     }
@@ -57,24 +67,40 @@ pub struct Request<R> {
     pub reply: R,
 }
 
+/// A response that waits for a commit.
 #[derive(Debug)]
 struct Pending<R> {
     /// The response is released when the entries before this offset are committed.
     end: MetadataOffset,
+    /// When the caller stops waiting.
     deadline: Mono,
     response: Response,
+    /// Identifies the caller.
     reply: R,
 }
 
 /// The decisions of one proposal.
 pub(crate) struct Batch {
+    /// The encoded records of each decision that has any.
     pub(crate) entries: Vec<Bytes>,
     pub(crate) events: Vec<ControlEvent>,
+    /// The total size of `entries`.
     bytes: usize,
+    /// Where the next entry will be in the log.
     next: Position,
 }
 
 impl Batch {
+    fn is_full(&self) -> bool {
+        self.entries.len() >= MAX_BATCH_ENTRIES || self.bytes >= MAX_BATCH_BYTES
+    }
+
+    /// The context of the next decision, with a seed of its own.
+    fn next_context(&self, now: Now, deadline: Option<Mono>, rng: &mut StdRng) -> DecisionContext {
+        DecisionContext { now, next: self.next, seed: rng.random(), deadline }
+    }
+
+    /// Takes a decision's records as one entry, and its events. Returns its response.
     fn add(&mut self, decision: Decision) -> Response {
         if !decision.records.is_empty() {
             let entry = encode_records(&decision.records);
@@ -89,14 +115,17 @@ impl Batch {
 
 #[derive(Debug)]
 pub(crate) struct EventQueue<R> {
+    /// Decides the commands. While it is active, its image includes the uncommitted decisions.
     pub(crate) control: Control,
     /// Responses that are ready to be sent.
     pub(crate) replies: Vec<(R, Outcome)>,
     /// The largest entry that Raft accepts.
     max_entry_bytes: usize,
-    /// The term in which this controller is the leader.
+    /// The term in which this controller is the leader. It is set before `control` becomes active.
     leader_term: Option<Term>,
+    /// The commands that are not decided yet.
     waiting: VecDeque<Request<R>>,
+    /// The responses that wait for a commit, in the order of the log.
     pending: VecDeque<Pending<R>>,
 }
 
@@ -108,11 +137,15 @@ impl<R> EventQueue<R> {
         EventQueue { control, replies: Vec::new(), max_entry_bytes, leader_term: None, waiting, pending }
     }
 
-    /// The numbers of undecided and of uncommitted commands.
-    pub(crate) fn lengths(&self) -> (usize, usize) {
-        (self.waiting.len(), self.pending.len())
+    pub(crate) fn undecided(&self) -> usize {
+        self.waiting.len()
     }
 
+    pub(crate) fn uncommitted(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Queues a command, or refuses it if this controller does not lead or the queue is full.
     pub(crate) fn push(&mut self, request: Request<R>) {
         let error = if self.leader_term.is_none() {
             CommandError::not_done(ErrorCode::NotController, "this controller is not the active one")
@@ -124,33 +157,49 @@ impl<R> EventQueue<R> {
         self.replies.push((request.reply, Err(error)));
     }
 
-    /// Holds the response to a change that Raft has appended itself, until the entries before `end` are committed.
+    /// Holds a response until the entries before `end` are committed.
     pub(crate) fn hold(&mut self, end: MetadataOffset, deadline: Mono, response: Response, reply: R) {
+        debug_assert!(
+            self.pending.back().is_none_or(|last| last.end <= end),
+            "responses wait in the order of the log"
+        );
         self.pending.push_back(Pending { end, deadline, response, reply });
     }
 
     /// Starts to accept commands. They are decided after [`EventQueue::activate`].
     pub(crate) fn elected(&mut self, term: Term) {
+        debug_assert!(self.pending.is_empty(), "no response outlasts the leadership that decided it");
         self.leader_term = Some(term);
     }
 
+    /// Whether this controller was elected in `term`, and is not active yet.
     pub(crate) fn awaits_activation(&self, term: Term) -> bool {
         self.leader_term == Some(term) && !self.control.is_active()
     }
 
+    /// Starts to decide on top of the committed `image`. `last` is the last entry of the log, which is beyond
+    /// the image if entries of Raft's own are uncommitted.
     pub(crate) fn activate(&mut self, now: Mono, image: Image, last: Position) {
+        debug_assert!(self.awaits_activation(last.term), "only the inactive leader of this term activates");
+
         self.control.activate(now, image);
         self.control.advance(last);
     }
 
+    /// Stops accepting commands, discards the image with the uncommitted decisions, and fails the open
+    /// commands.
     pub(crate) fn resign(&mut self) {
         self.leader_term = None;
         self.control.deactivate();
-        self.fail(ErrorCode::NotController, "the controller lost its leadership", |_| true);
+        self.fail_all(ErrorCode::NotController, "the controller lost its leadership");
     }
 
-    /// Fails the commands whose deadline satisfies `due`.
-    pub(crate) fn fail(&mut self, code: ErrorCode, cause: &str, due: impl Fn(Mono) -> bool) {
+    pub(crate) fn fail_all(&mut self, code: ErrorCode, cause: &str) {
+        self.fail(code, cause, |_| true);
+    }
+
+    /// Fails the commands whose deadline satisfies `due`. This undoes no decision.
+    fn fail(&mut self, code: ErrorCode, cause: &str, due: impl Fn(Mono) -> bool) {
         for pending in std::mem::take(&mut self.pending) {
             if due(pending.deadline) {
                 self.replies.push((pending.reply, Err(CommandError::unknown(code, cause))));
@@ -158,6 +207,7 @@ impl<R> EventQueue<R> {
                 self.pending.push_back(pending);
             }
         }
+
         for request in std::mem::take(&mut self.waiting) {
             if due(request.deadline) {
                 self.replies.push((request.reply, Err(CommandError::not_done(code, cause))));
@@ -167,12 +217,14 @@ impl<R> EventQueue<R> {
         }
     }
 
+    /// Releases the responses that have waited for the entries before `end`.
     pub(crate) fn committed(&mut self, end: MetadataOffset) {
         while let Some(pending) = self.pending.pop_front_if(|pending| pending.end <= end) {
             self.replies.push((pending.reply, Ok(pending.response)));
         }
     }
 
+    /// Fails the commands whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Mono) {
         if self.next_deadline().is_some_and(|deadline| deadline <= now) {
             let cause = "the change was not committed in time";
@@ -180,6 +232,7 @@ impl<R> EventQueue<R> {
         }
     }
 
+    /// The earliest deadline of any open command.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         let waiting = self.waiting.iter().map(|request| request.deadline);
         self.pending.iter().map(|pending| pending.deadline).chain(waiting).min()
@@ -188,10 +241,12 @@ impl<R> EventQueue<R> {
     /// When [`EventQueue::decide`] has work.
     pub(crate) fn next_decision(&self) -> Option<Mono> {
         let ready = self.control.is_active() && !self.waiting.is_empty() && self.pending.len() < MAX_PENDING;
+        // Time zero has always passed, so it means "at once".
         if ready { Some(Mono::default()) } else { self.control.next_wake() }
     }
 
-    /// Makes the decisions for one proposal whose first entry goes to `next`.
+    /// Makes the decisions for one proposal whose first entry goes to `next`. The entries before
+    /// `committed` are committed.
     pub(crate) fn decide(
         &mut self,
         now: Now,
@@ -200,47 +255,67 @@ impl<R> EventQueue<R> {
         feed: &Feed,
         rng: &mut StdRng,
     ) -> Batch {
+        debug_assert!(self.control.is_active(), "only the active controller decides");
+        debug_assert_eq!(self.leader_term, Some(next.term), "a controller decides only in the term it leads");
+
         let mut batch = Batch { entries: Vec::new(), events: Vec::new(), bytes: 0, next };
-        let mut moment = |next, deadline| DecisionContext { now, next, seed: rng.random(), deadline };
-        for _ in 0..MAX_BACKGROUND {
-            let Some(decision) = self.control.tick(&moment(batch.next, None)) else { break };
-            batch.add(decision);
-        }
-        while batch.entries.len() < MAX_BATCH_ENTRIES
-            && batch.bytes < MAX_BATCH_BYTES
-            && self.pending.len() < MAX_PENDING
-        {
+        self.decide_background(now, &mut batch, rng);
+
+        while !batch.is_full() && self.pending.len() < MAX_PENDING {
             let Some(Request { mut command, deadline, reply }) = self.waiting.pop_front() else { break };
-            let at = moment(batch.next, Some(deadline));
+            let at = batch.next_context(now, Some(deadline), rng);
+
+            // A broker epoch is the offset of its registration. After a loss of metadata, a registration goes
+            // round the queue and adds an empty entry each time, until it would get an unused epoch.
             if let Some(decision) = self.control.skip_broker_epoch(&at, &command) {
                 batch.add(decision);
                 self.waiting.push_back(Request { command, deadline, reply });
                 continue;
             }
+
             compare_history(&mut command, feed);
-            let before = batch.bytes;
+            let bytes_before = batch.bytes;
             let response = batch.add(self.control.handle(&at, command));
-            let end = batch.next.offset;
-            let size = batch.bytes - before;
-            let limit = self.max_entry_bytes;
-            if size > limit {
-                // Raft refuses the proposal. The other callers retry, but this one never could succeed.
-                let cause =
-                    format!("the change needs {size} bytes of metadata, the limit is {limit}: split it");
-                self.replies.push((reply, Err(CommandError::not_done(ErrorCode::PolicyViolation, &cause))));
+            if let Err(error) = self.check_entry_size(batch.bytes - bytes_before) {
+                // The entry stays in the batch, so Raft refuses all of it and the engine discards these
+                // decisions. The other callers retry, but this one never could succeed.
+                self.replies.push((reply, Err(error)));
                 batch.events.clear();
                 break;
-            } else if end <= committed {
+            }
+
+            let end = batch.next.offset;
+            if end <= committed {
+                // The command has written nothing, and has seen only committed metadata.
                 self.replies.push((reply, Ok(response)));
             } else {
-                self.pending.push_back(Pending { end, deadline, response, reply });
+                self.hold(end, deadline, response, reply);
             }
         }
         batch
     }
+
+    /// Runs the periodic tasks that are due, such as fencing a silent broker. Nobody waits for their
+    /// responses.
+    fn decide_background(&mut self, now: Now, batch: &mut Batch, rng: &mut StdRng) {
+        for _ in 0..MAX_BACKGROUND {
+            let Some(decision) = self.control.tick(&batch.next_context(now, None, rng)) else { break };
+            batch.add(decision);
+        }
+    }
+
+    fn check_entry_size(&self, size: usize) -> Result<(), CommandError> {
+        let limit = self.max_entry_bytes;
+        if size > limit {
+            let cause = format!("the change needs {size} bytes of metadata, the limit is {limit}: split it");
+            return Err(CommandError::not_done(ErrorCode::PolicyViolation, &cause));
+        }
+        Ok(())
+    }
 }
 
-/// Compares a registration with the committed entries, which [`Control`] does not have.
+/// Marks the registration of a broker that has applied an entry which the quorum no longer has. [`Control`]
+/// acts on such a loss, but cannot look for the entry: it has only the image.
 fn compare_history(command: &mut Command, feed: &Feed) {
     if let Command::RegisterBroker(registration) = command
         && let Some(history) = &mut registration.history

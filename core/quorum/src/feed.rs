@@ -1,5 +1,11 @@
 //! The metadata that brokers follow: the newest snapshot and the committed entries after it, in memory.
 //! `metadata.log.max.record.bytes.between.snapshots` bounds its size.
+//!
+//! The engine publishes each entry when it applies it, also on a standby. Each broker's stream keeps a
+//! [`Cursor`], and calls [`Feed::next`] from its own thread.
+//!
+//! Committed entries never change, unless the controllers were wiped or restored from a backup. A broker may
+//! then have applied entries that no longer exist. So its last entry is compared before it gets the next.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -85,9 +91,12 @@ pub enum Next {
 
 #[derive(Debug, Default)]
 struct State {
+    /// `None` while the entries start at offset 0.
     snapshot: Option<FeedSnapshot>,
+    /// The committed entries from the snapshot's end on, without gaps.
     entries: VecDeque<Arc<FeedEntry>>,
-    /// The feed has every entry that any controller committed before this time.
+    /// The feed has every entry that any controller committed before this time. Only the active
+    /// controller knows such a time.
     complete_at: Option<Mono>,
 }
 
@@ -100,17 +109,44 @@ impl State {
         self.entries.back().map_or(self.start(), |entry| entry.at.offset.next())
     }
 
-    /// The entry that contradicts a cursor at or before the end.
+    /// Where the entry with this offset is in `entries`. The offset must not be before the start.
+    fn index_of(&self, offset: MetadataOffset) -> usize {
+        (offset.0 - self.start().0) as usize
+    }
+
+    /// The entry that contradicts the broker's last one, if any. The cursor must not be beyond the end.
     fn conflict(&self, cursor: &Cursor) -> Option<Position> {
-        let term = cursor.last_term?;
+        let broker_term = cursor.last_term?;
+
         if cursor.next > self.start() {
-            let last = &self.entries[(cursor.next.0 - self.start().0 - 1) as usize];
-            let altered = cursor.last_checksum.is_some_and(|sum| sum != crc32fast::hash(&last.records));
-            return (last.at.term != term || altered).then_some(last.at);
+            let own = &self.entries[self.index_of(cursor.next) - 1];
+            let has_other_records =
+                cursor.last_checksum.is_some_and(|sum| sum != crc32fast::hash(&own.records));
+            return if own.at.term != broker_term || has_other_records { Some(own.at) } else { None };
         }
+
+        // The broker's last entry is in the snapshot, which keeps only the term of its own last one. Terms
+        // never fall, so an earlier entry cannot have a higher term.
         let snapshot = self.snapshot.as_ref()?;
-        (snapshot.term < term || (cursor.next == snapshot.end && snapshot.term != term))
-            .then_some(Position { offset: MetadataOffset(snapshot.end.0 - 1), term: snapshot.term })
+        let last = Position { offset: MetadataOffset(snapshot.end.0 - 1), term: snapshot.term };
+        let is_same_offset = cursor.next == snapshot.end;
+        let is_possible = if is_same_offset { broker_term == last.term } else { broker_term <= last.term };
+        if is_possible { None } else { Some(last) }
+    }
+
+    /// Up to `max_entries` entries from `from` on. The one that takes their size beyond `max_bytes` is the
+    /// last.
+    fn read(&self, from: MetadataOffset, max_entries: usize, max_bytes: usize) -> Vec<Arc<FeedEntry>> {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        for entry in self.entries.iter().skip(self.index_of(from)).take(max_entries) {
+            entries.push(Arc::clone(entry));
+            bytes += entry.records.len();
+            if bytes > max_bytes {
+                break;
+            }
+        }
+        entries
     }
 }
 
@@ -125,13 +161,17 @@ impl Feed {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Adds the next committed entry. Raft's own are included without records, so that offsets have no gaps.
     pub(crate) fn publish(&self, entry: &Entry, time: WallMs) {
         let records = match &entry.payload {
             Payload::Command(records) => records.clone(),
             Payload::NoOp | Payload::Voters(_) => Bytes::new(),
         };
         let at = Position { offset: entry.offset, term: entry.term };
-        self.state().entries.push_back(Arc::new(FeedEntry { at, time, records }));
+
+        let mut state = self.state();
+        debug_assert_eq!(at.offset, state.end(), "the feed has no gap and no entry twice");
+        state.entries.push_back(Arc::new(FeedEntry { at, time, records }));
     }
 
     /// Replaces the content by the log's snapshot.
@@ -144,6 +184,7 @@ impl Feed {
         *self.state() = State { snapshot, ..State::default() };
     }
 
+    /// Declares that the feed has every entry that was committed before this time.
     pub(crate) fn set_complete_at(&self, at: Option<Mono>) {
         self.state().complete_at = at;
     }
@@ -156,37 +197,40 @@ impl Feed {
     /// Whether the last entry that a broker remembers is missing, or another is in its place.
     pub(crate) fn lacks(&self, used: &UsedIds) -> bool {
         let state = self.state();
-        used.applied.offset >= state.end() || {
-            let cursor = Cursor::after(Some(used.applied), Mono::default());
-            state.conflict(&Cursor { last_checksum: used.checksum, ..cursor }).is_some()
+        if used.applied.offset >= state.end() {
+            return true;
         }
+
+        let cursor = Cursor::after(Some(used.applied), Mono::default());
+        state.conflict(&Cursor { last_checksum: used.checksum, ..cursor }).is_some()
     }
 
     /// Returns what follows the cursor and moves the cursor past it. The last entry may exceed `max_bytes`.
     pub fn next(&self, cursor: &mut Cursor, max_entries: usize, max_bytes: usize) -> Next {
         let state = self.state();
         let committed = state.end();
+
         if cursor.next > committed {
-            let proven = state.complete_at > Some(cursor.opened);
-            return if proven { Next::Diverged(Divergence::Shorter(committed)) } else { Next::Ahead };
+            // What the broker has applied was committed before its request arrived. If the feed was complete
+            // after that, those entries are lost. Otherwise this controller may only be lagging.
+            let is_lost = state.complete_at > Some(cursor.opened);
+            return if is_lost { Next::Diverged(Divergence::Shorter(committed)) } else { Next::Ahead };
         }
         if let Some(at) = state.conflict(cursor) {
             return Next::Diverged(Divergence::Different(at));
         }
+        // One comparison is enough, and the checksum would be wrong once the cursor moves.
         cursor.last_checksum = None;
-        if let Some(snapshot) = state.snapshot.as_ref().filter(|snapshot| cursor.next < snapshot.end) {
+
+        if let Some(snapshot) = &state.snapshot
+            && cursor.next < snapshot.end
+        {
             cursor.next = snapshot.end;
             cursor.last_term = Some(snapshot.term);
             return Next::Snapshot(snapshot.clone());
         }
-        let mut size = 0;
-        let fits = |entry: &&Arc<FeedEntry>| {
-            let fits = size <= max_bytes;
-            size += entry.records.len();
-            fits
-        };
-        let rest = state.entries.iter().skip((cursor.next.0 - state.start().0) as usize);
-        let entries: Vec<_> = rest.take(max_entries).take_while(fits).cloned().collect();
+
+        let entries = state.read(cursor.next, max_entries, max_bytes);
         let Some(last) = entries.last() else { return Next::UpToDate { committed } };
         *cursor = Cursor::after(Some(last.at), cursor.opened);
         Next::Entries(entries)

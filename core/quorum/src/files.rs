@@ -14,7 +14,7 @@ pub const FORCE_RECOVERY_FILE: &str = "force-recovery";
 pub const LOG_DIR: &str = "__cluster_metadata-0";
 /// Damaged files are kept in directories with this prefix and a number. A broker ignores such names.
 const DAMAGED_PREFIX: &str = "metadata-damaged.";
-/// Has the last metadata that a leader's snapshot replaced although it lacked some of its topics.
+/// If a leader's snapshot lacks topics that this controller had, the old metadata is kept in this directory.
 pub(crate) const REPLACED_DIR: &str = "metadata-replaced";
 /// The extension of a file that is being written. A starting broker removes `*.tmp` from a shared directory.
 pub(crate) const STAGED: &str = "new";
@@ -47,11 +47,16 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, MetadataL
     Ok(entries.into_iter().flatten().map(|entry| entry.name).collect())
 }
 
+/// The content of a file; `None` if it is missing.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Bytes>, MetadataLogError> {
-    let file = if_found(disk.open(path, OpenMode::Read)).at(DiskOp::Open, path)?;
-    file.map(|file| file.read_bytes_at(0, file.size()? as usize)).transpose().at(DiskOp::Read, path)
+    let Some(file) = if_found(disk.open(path, OpenMode::Read)).at(DiskOp::Open, path)? else {
+        return Ok(None);
+    };
+    let size = file.size().at(DiskOp::Read, path)?;
+    file.read_bytes_at(0, size as usize).at(DiskOp::Read, path).map(Some)
 }
 
+/// Removes a file, if it exists.
 pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<(), MetadataLogError> {
     if_found(disk.remove_file(path)).at(DiskOp::Remove, path).map(drop)
 }
@@ -64,10 +69,17 @@ pub(crate) fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), MetadataLogErr
 pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), MetadataLogError> {
     let staged = path.with_added_extension(STAGED);
     let file = disk.open(&staged, OpenMode::Create).at(DiskOp::Create, &staged)?;
-    // A failed sync counts as a failed write here, because a retry writes every byte again.
+
+    // A failed sync is normally fatal, because the kernel may have dropped the dirty pages. Here it counts as
+    // a failed write, because a retry writes every byte again.
     let written = file.write_at(bytes, 0).and_then(|()| file.sync()).at(DiskOp::Write, &staged);
     drop(file);
-    written.inspect_err(|_| drop(disk.remove_file(&staged)))?;
+    if written.is_err() {
+        // The disk may be full, so the partial file gives its space back.
+        drop(disk.remove_file(&staged));
+        return written;
+    }
+
     disk.rename(&staged, path).at(DiskOp::Rename, path)?;
     path.parent().map_or(Ok(()), |dir| sync_dir(disk, dir))
 }

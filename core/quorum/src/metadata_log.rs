@@ -2,9 +2,10 @@
 //!
 //! An operation that fails for lack of space or descriptors can be repeated with the same arguments.
 //!
-//! A snapshot moves the log start and deletes the closed segments that it contains. If the disk is full or
-//! the log is larger than `metadata.log.max.record.bytes.between.snapshots`, it also closes the active
-//! segment. Otherwise a segment is closed at 64 MiB or after seven days.
+//! A snapshot moves the log start and deletes the closed segments that it contains. A segment is closed at
+//! 64 MiB or after seven days, or earlier if `engine/snapshots.rs` wants its space back.
+//!
+//! A Raft term is stored as the log's leader epoch, and each entry is one record batch (`entry.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,8 +29,10 @@ const INDEX_BYTES: u32 = 1 << 20;
 #[derive(Debug)]
 pub struct MetadataLog {
     disk: Arc<dyn Disk>,
+    /// `__cluster_metadata-0`, which has the segments and the snapshot.
     dir: PathBuf,
     log: Log,
+    /// The newest snapshot, kept in memory for followers and brokers. The log starts at its end.
     snapshot: Option<Snapshot>,
 }
 
@@ -69,12 +72,17 @@ impl MetadataLog {
     ) -> Result<MetadataLog, MetadataLogError> {
         let dir = &scan.dir;
         disk.create_dir(dir).at(DiskOp::CreateDir, dir)?;
-        dir.parent().map_or(Ok(()), |parent| files::sync_dir(&**disk, parent))?;
+        if let Some(parent) = dir.parent() {
+            files::sync_dir(&**disk, parent)?;
+        }
+
         scan.repair(&**disk)?;
         // The log rebuilds its text checkpoints from the entries, so damage to them need not matter.
         for name in files::list(&**disk, dir)?.iter().filter(|name| name.ends_with("-checkpoint")) {
             files::remove(&**disk, &dir.join(name))?;
         }
+
+        // Only a snapshot may remove entries, so retention is off.
         let config = LogConfig {
             segment_bytes: SEGMENT_BYTES,
             segment_index_bytes: INDEX_BYTES,
@@ -86,6 +94,8 @@ impl MetadataLog {
         let opening =
             Opening { clean: false, recovery_point: None, start_offset: start, high_watermark: start, now };
         let (mut log, _) = Log::open(disk, dir, config, opening)?;
+
+        // Opening has read the segments again, and cuts off what it cannot use.
         if log.end_offset().0 != scan.end().0 {
             return Err(scan.into_damage(format!("a second read ended at offset {}", log.end_offset())));
         }
@@ -152,10 +162,17 @@ impl MetadataLog {
         let snapshot = Snapshot::new(end, last_term, voters, image);
         snapshot.write(&*self.disk, &self.dir)?;
         self.snapshot = Some(snapshot);
+
+        // The entries go only now that the snapshot is durable.
         if let Some(epochs) = self.log.advance_start(Offset(end.0))? {
             epochs.run()?;
         }
         Ok(self.log.retain(now, Offset(end.0))?.removal.run(&*self.disk)?)
+    }
+
+    /// The bytes of the newest snapshot; 0 if there is none.
+    pub(crate) fn snapshot_size(&self) -> u64 {
+        self.snapshot.as_ref().map_or(0, |snapshot| snapshot.info.size)
     }
 
     /// The bytes of all segments, including entries below the log start.
@@ -163,7 +180,8 @@ impl MetadataLog {
         self.log.size()
     }
 
-    /// Closes the active segment, and deletes it if the snapshot contains all of it. Otherwise the next one does.
+    /// Closes the active segment, and deletes it if the snapshot contains all of it. Otherwise the next
+    /// snapshot deletes it.
     pub(crate) fn delete_active_segment(&mut self, now: WallMs) -> Result<(), MetadataLogError> {
         self.log.roll_now(now)?;
         self.log.sync()?;
@@ -185,11 +203,14 @@ impl MetadataLog {
         Ok(Some(image))
     }
 
+    /// Decodes a snapshot from the leader. `None` if it is corrupt, or is not the one that `info` announced.
     pub(crate) fn verify_snapshot(&self, info: &SnapshotInfo, bytes: Bytes) -> Option<(Snapshot, Image)> {
         let parsed = Snapshot::parse(&self.dir, info.end, info.last_term, bytes);
         parsed.ok().filter(|(snapshot, _)| snapshot.info == *info)
     }
 
+    /// Writes the snapshot, and then empties the log so that it continues at the snapshot's end. After a
+    /// crash in between, the next start drops the entries that do not follow the snapshot (`scan.rs`).
     pub(crate) fn replace_by(&mut self, snapshot: Snapshot, now: WallMs) -> Result<(), MetadataLogError> {
         let end = Offset(snapshot.info.end.0);
         snapshot.write(&*self.disk, &self.dir)?;
@@ -213,11 +234,13 @@ impl RaftLog for MetadataLog {
         if entries.is_empty() && from < self.end() {
             return Err(LogReadError(format!("at offset {from}: the entry is missing")));
         }
-        // The CRC of an entry of format version 1 does not cover its term.
-        let changed = |entry: &&Entry| {
+
+        // The CRC of an entry of format version 1 does not cover its term, so compare it with the epoch
+        // cache.
+        let has_other_term = |entry: &&Entry| {
             self.log.epochs().epoch_at(Offset(entry.offset.0)).is_some_and(|epoch| epoch.0 != entry.term.0)
         };
-        match entries.iter().find(changed) {
+        match entries.iter().find(has_other_term) {
             Some(entry) => Err(LogReadError(format!("at offset {}: the term has changed", entry.offset))),
             None => Ok(entries),
         }
@@ -235,6 +258,7 @@ impl RaftLog for MetadataLog {
     ) -> Result<Bytes, LogReadError> {
         let snapshot = self.snapshot.as_ref().filter(|snapshot| snapshot.info.end == end);
         let bytes = &snapshot.ok_or_else(|| LogReadError(format!("there is no snapshot up to {end}")))?.bytes;
+
         let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
         Ok(bytes.slice(from..bytes.len().min(from.saturating_add(max_bytes))))
     }

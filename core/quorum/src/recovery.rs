@@ -18,6 +18,7 @@ use minikafka_model::{
 use minikafka_raft::{HardState, LogEnd, Message, RaftLog, VoteRequest, VoterSet, VotersAt};
 
 use crate::committed::replay;
+use crate::config::EngineConfig;
 use crate::directory::Directory;
 use crate::error::QuorumError;
 use crate::event::QuorumEvent;
@@ -26,10 +27,12 @@ use crate::scan::Scan;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 
+/// A recovery that was requested with the file `force-recovery`, and has not finished.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
-    /// The voters that reported an empty log.
+    /// The voters that reported an empty log, with their directory ids.
     empty: BTreeMap<ControllerId, DirectoryId>,
+    /// When the engine next probes the other voters, or finishes.
     pub(crate) next_probe: Mono,
     /// The operator has chosen a controller that never had metadata. Finishing would found a second cluster.
     pub(crate) has_nothing: bool,
@@ -41,6 +44,8 @@ impl Recovery {
         if !directory.recovery_requested()? {
             return Ok(None);
         }
+
+        // The log is also empty if its files were moved aside as damaged. Their intact part can be recovered.
         let damaged = files::damaged_dirs(&*directory.disk, &directory.config.directory)?;
         let has_nothing = store.log.end() == MetadataOffset::ZERO && damaged.is_empty();
         Ok(Some(Recovery { has_nothing, ..Recovery::default() }))
@@ -60,12 +65,20 @@ impl Recovery {
         })
     }
 
+    /// Notes whether the sender's log is empty.
     pub(crate) fn receive(&mut self, from: ControllerId, message: &Message) {
         match message {
-            Message::VoteResponse(it) if it.log_is_empty => self.empty.insert(from, it.directory),
-            Message::VoteRequest(it) if it.log.is_empty() && it.term > Term(0) => None,
-            _ => self.empty.remove(&from),
-        };
+            Message::VoteResponse(response) if response.log_is_empty => {
+                self.empty.insert(from, response.directory);
+            }
+            // An empty voter campaigns, which changes nothing. In term 0 it would be another recovery's
+            // probe.
+            Message::VoteRequest(request) if request.log.is_empty() && request.term > Term(0) => {}
+            // The sender may have a log by now, or be recovering too.
+            _ => {
+                self.empty.remove(&from);
+            }
+        }
     }
 
     /// The other voters that have not reported an empty log.
@@ -81,30 +94,38 @@ impl Recovery {
         store: &mut Store,
         now: WallMs,
     ) -> Result<QuorumEvent, QuorumError> {
+        debug_assert!(
+            self.missing(directory).is_empty(),
+            "a recovery waits until all other voters are empty"
+        );
+
         let disk = &*directory.disk;
         let config = &directory.config;
         let best = Scan::salvage(disk, &config.directory)?;
         let checkpoint = store.checkpoint.get();
         let mut image = replay(&best, checkpoint.meta().cluster)?;
+
+        // One more entry skips the terms, epochs and producer ids that the lost entries may have used.
         let term = Term(checkpoint.vote.term.max(best.last_term()).0.saturating_add(SKIPPED_EPOCHS));
         let offset = best.end();
         let mut records = skip_epochs(&image);
         if !image.founding().is_some_and(Founding::has_id) {
-            // The damage may have taken the entry with the id, which the brokers still have.
-            records.extend(checkpoint.founding.filter(|it| it.has_id()).map(Record::Founding));
+            // The founding id tells this cluster from others with its cluster id. The damage may have taken
+            // that entry, and the brokers still have it.
+            records.extend(checkpoint.founding.filter(|founding| founding.has_id()).map(Record::Founding));
         }
         image.apply(Position { offset, term }, &records)?;
-        let mut voters = VotersAt { offset, voters: VoterSet::new(self.empty.clone()) };
-        voters.voters.0.retain(|id, _| config.voters.contains(id));
-        voters.voters.0.insert(config.id, checkpoint.voter_id);
+        let voters = VotersAt { offset, voters: self.new_voters(config, checkpoint.voter_id) };
 
         // Until the snapshot is installed the vote keeps its old voter set.
         store.save_vote(&HardState { term, voted_for: None, ..store.vote.load()? })?;
         store.install(Snapshot::new(offset.next(), term, &voters, &encode_snapshot(&image)), now)?;
         store.save_vote(&HardState { term, voted_for: Some(config.id), voters: Some(voters) })?;
         store.checkpoint.update(|checkpoint| checkpoint.founding = image.founding())?;
+
         files::remove(disk, &directory.path(FORCE_RECOVERY_FILE))?;
         files::sync_dir(disk, &config.directory)?;
+
         let text = format!(
             "forced recovery kept the metadata below offset {offset} from {} ({} topics); any later change \
              is lost. A broker that applied later metadata exits, and says how to accept the loss",
@@ -113,13 +134,23 @@ impl Recovery {
         );
         Ok(QuorumEvent::storage(config.id, "forced-recovery", text))
     }
+
+    /// The configured voters, with the directory ids that they have now.
+    fn new_voters(&self, config: &EngineConfig, own_directory: DirectoryId) -> VoterSet {
+        let mut directories = self.empty.clone();
+        directories.retain(|id, _| config.voters.contains(id));
+        directories.insert(config.id, own_directory);
+        VoterSet::new(directories)
+    }
 }
 
-/// Records that raise all epochs and the next producer id. A change record adds only one to an epoch, so
-/// each topic is created again under its id. Brokers receive only the resulting snapshot.
+/// Records that raise all leader and partition epochs, and the next producer id. At the lowest feature level
+/// a change record adds only one to an epoch, so each topic is created again under its id. Brokers receive
+/// only the resulting snapshot, and never see the removal.
 fn skip_epochs(image: &Image) -> Vec<Record> {
     let next = ProducerId(image.next_producer_id().0.saturating_add(SKIPPED_PRODUCER_IDS));
     let mut records = vec![Record::ProducerIds { broker: BrokerId(0), epoch: BrokerEpoch(0), next }];
+
     for (&id, topic) in image.topics() {
         records.extend([Record::RemoveTopic { id }, Record::Topic { id, name: topic.name.to_string() }]);
         for (&partition, state) in &topic.partitions {
@@ -128,6 +159,8 @@ fn skip_epochs(image: &Image) -> Vec<Record> {
             state.partition_epoch.0 = state.partition_epoch.0.saturating_add(SKIPPED_EPOCHS);
             records.push(Record::Partition { at: TopicPartition { topic: id, partition }, state });
         }
+
+        // Removing the topic has removed its configs too.
         let resource = ConfigResource::Topic(id);
         for (key, value) in image.configs(resource).into_iter().flat_map(|configs| configs.iter()) {
             records.push(Record::Config { resource, key: key.clone(), value: Some(value.clone()) });

@@ -1,11 +1,22 @@
 //! Verifies the segments of a metadata log without changing them, and then applies the safe repairs.
 //!
 //! The rules are stricter than those for a partition: offsets have no gaps, and every term is checked.
+//!
+//! ```text
+//!                start            end
+//! 0   1   ?   3 │ 4   5   6   7 │ ?   9
+//!   the snapshot│    intact     │ └── a *defect*: the log ends here, whatever follows
+//!         └── *covered* damage: nothing is lost, because the snapshot contains this entry
+//! ```
+//!
+//! A defect is a harmless torn tail only if nothing from there on was synced. `directory.rs` checks that with
+//! [`Scan::require`] or [`Scan::require_plausible`], before [`Scan::repair`] cuts it off.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use minikafka_metadata::Position;
 use minikafka_model::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use minikafka_model::{MetadataOffset, Term};
 use minikafka_raft::{Entry, Payload, VotersAt};
@@ -17,9 +28,13 @@ use crate::event::QuorumEvent;
 use crate::files;
 use crate::snapshot::Snapshot;
 
+/// The longest encoding of a record's length.
+const MAX_VARINT_BYTES: usize = 5;
+
 /// The first place in a segment that is not the expected entry.
 #[derive(Debug)]
 pub(crate) struct Defect {
+    /// Names the file, the position and what is wrong.
     error: MetadataLogError,
     /// The number of bytes from there to the end of the segment.
     bytes: usize,
@@ -27,35 +42,62 @@ pub(crate) struct Defect {
     incomplete: bool,
 }
 
+/// A segment as it will be after the repair.
+#[derive(Debug)]
+struct Segment {
+    base: MetadataOffset,
+    intact: Bytes,
+}
+
+/// Damage to entries that the snapshot contains.
+#[derive(Debug)]
+struct CoveredDamage {
+    segment: PathBuf,
+    error: MetadataLogError,
+}
+
+/// The reason and the text of the event that reports a repair.
+pub(crate) struct Repair {
+    pub(crate) reason: &'static str,
+    pub(crate) text: String,
+}
+
 /// The intact part of a log.
 #[derive(Debug)]
 pub(crate) struct Scan {
+    /// The directory of the segments.
     pub(crate) dir: PathBuf,
+    /// Without one, the entries start at offset 0.
     pub(crate) snapshot: Option<Snapshot>,
     /// The entries after the snapshot, up to the first defect.
     pub(crate) entries: Vec<Entry>,
+    /// What has ended the scan early, if anything.
     pub(crate) defect: Option<Defect>,
-    /// The base offset and the intact content of each segment that is needed.
-    segments: Vec<(MetadataOffset, Bytes)>,
-    /// Damage to entries that the snapshot contains, and the segment that has it.
-    covered: Option<(PathBuf, MetadataLogError)>,
+    /// The segments to keep, in order. The repair deletes all others.
+    segments: Vec<Segment>,
+    /// It can only be in the first of them, because earlier segments are not read.
+    covered: Option<CoveredDamage>,
 }
 
 impl Scan {
+    /// Reads the newest snapshot and the entries after it. A damaged snapshot is an error, but a damaged
+    /// entry only ends the scan.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Scan, MetadataLogError> {
         Scan::after(disk, dir, Snapshot::newest(disk, dir)?)
     }
 
-    /// The newest intact part of the log in a metadata directory, or of one that was moved aside there. A log that
-    /// starts at zero makes up for a damaged snapshot.
+    /// The most up-to-date log in a metadata directory, among the current one and those that were moved aside
+    /// as damaged. A damaged snapshot is ignored, because segments that start at zero make up for it.
     pub(crate) fn salvage(disk: &dyn Disk, root: &Path) -> Result<Scan, MetadataLogError> {
         let read = |parent: &Path| {
             let dir = parent.join(files::LOG_DIR);
             Scan::after(disk, &dir, catch_damage(Snapshot::newest(disk, &dir))?.unwrap_or_default())
         };
+
         let mut best = read(root)?;
         for number in files::damaged_dirs(disk, root)? {
             let scan = read(&files::damaged_dir(root, number))?;
+            // As in Raft's elections, the later term wins, and then the longer log.
             if (scan.last_term(), scan.end()) > (best.last_term(), best.end()) {
                 best = scan;
             }
@@ -63,6 +105,7 @@ impl Scan {
         Ok(best)
     }
 
+    /// The newest voter set in the entries or the snapshot, committed or not.
     pub(crate) fn last_voters(&self) -> Option<VotersAt> {
         let in_entries = self.entries.iter().rev().find_map(|entry| match &entry.payload {
             Payload::Voters(voters) => Some(VotersAt { offset: entry.offset, voters: voters.clone() }),
@@ -72,34 +115,36 @@ impl Scan {
     }
 
     /// Reads the entries that follow a snapshot.
-    pub(crate) fn after(
-        disk: &dyn Disk,
-        dir: &Path,
-        snapshot: Option<Snapshot>,
-    ) -> Result<Scan, MetadataLogError> {
+    fn after(disk: &dyn Disk, dir: &Path, snapshot: Option<Snapshot>) -> Result<Scan, MetadataLogError> {
         let entries = Vec::new();
         let segments = Vec::new();
         let mut scan = Scan { dir: dir.to_owned(), snapshot, entries, defect: None, segments, covered: None };
+
+        // The scan begins with the segment in which the snapshot ends.
         let bases = segment_bases(disk, dir)?;
         let first = bases.partition_point(|base| *base <= scan.start()).saturating_sub(1);
         for &base in &bases[first..] {
             let path = segment_path(dir, base);
             let bytes = files::read(disk, &path)?.unwrap_or_default();
-            if base > scan.start() && base != scan.end() {
+
+            let continues_log = base <= scan.start() || base == scan.end();
+            if !continues_log {
                 let why =
                     format!("the segment starts at offset {base}, so entries or a snapshot are missing");
                 let error = damage(&path, 0, scan.end(), why);
                 scan.defect = Some(Defect { error, bytes: bytes.len(), incomplete: false });
                 break;
             }
-            if !scan.read_segment(&path, base, &bytes)? {
+
+            let may_continue = scan.read_segment(&path, base, &bytes)?;
+            if !may_continue {
                 break;
             }
         }
         Ok(scan)
     }
 
-    /// Returns whether the log can continue in the next segment.
+    /// Adds a segment's entries up to the first defect. Returns whether the log can continue in the next one.
     fn read_segment(
         &mut self,
         path: &Path,
@@ -107,11 +152,13 @@ impl Scan {
         bytes: &Bytes,
     ) -> Result<bool, MetadataLogError> {
         let Some(first) = self.skip_snapshot(path, base, bytes) else { return Ok(false) };
+
         let mut position = first;
         while position < bytes.len() && self.defect.is_none() {
             let rest = bytes.slice(position..);
             match self.read_entry(&rest) {
                 Ok(size) => position += size,
+                // Its CRC matches, so a newer release wrote it. It must not be cut off as damage.
                 Err(EntryError::Payload(error)) => return Err(MetadataLogError::unsupported(path, error)),
                 Err(why) => {
                     let error = damage(path, position, self.end(), why);
@@ -119,56 +166,66 @@ impl Scan {
                 }
             }
         }
-        self.segments.push(if self.covered.is_some() && self.segments.is_empty() {
-            (self.start(), bytes.slice(first..position))
+
+        // A segment with covered damage is rewritten to begin at the snapshot's end.
+        let has_covered_damage = self.covered.is_some() && self.segments.is_empty();
+        self.segments.push(if has_covered_damage {
+            Segment { base: self.start(), intact: bytes.slice(first..position) }
         } else {
-            (base, bytes.slice(..position))
+            Segment { base, intact: bytes.slice(..position) }
         });
         Ok(self.defect.is_none())
     }
 
-    /// The position of the first entry after the snapshot. `None` if the segment does not lead there, which
-    /// happens after a crash while a snapshot from the leader replaces the log.
+    /// The byte position of the first entry after the snapshot. `None` if the segment does not lead there,
+    /// which happens after a crash while a snapshot from the leader replaces the log.
     fn skip_snapshot(&mut self, path: &Path, base: MetadataOffset, bytes: &Bytes) -> Option<usize> {
         let start = self.start();
         let mut position = 0;
         let mut term = self.last_term();
+
         for offset in (base.0..start.0).map(MetadataOffset) {
             match entry::decode(&bytes.slice(position..), offset) {
                 Ok(decoded) => {
                     position += decoded.size;
                     term = decoded.entry.term;
                 }
+                // The segment ends before the snapshot does.
                 Err(_) if position == bytes.len() => return None,
                 Err(why) => {
-                    self.covered = Some((path.to_owned(), damage(path, position, offset, why)));
-                    let found = |at: &usize| {
-                        bytes[*at..].starts_with(&start.0.to_be_bytes())
-                            && entry::decode(&bytes.slice(*at..), start).is_ok()
-                    };
-                    return Some((position..bytes.len()).find(found).unwrap_or(bytes.len()));
+                    let error = damage(path, position, offset, why);
+                    self.covered = Some(CoveredDamage { segment: path.to_owned(), error });
+                    return Some(find_entry(bytes, position, start).unwrap_or(bytes.len()));
                 }
             }
         }
+
+        // The entries that follow belong to the snapshot only if both agree on the term of its last entry.
         if term != self.last_term() {
             let error = damage(path, position, start, "the term before it differs from the snapshot's");
             // Entries of an older term can only be left from the log that the snapshot was replacing.
             let next = entry::decode(&bytes.slice(position..), start);
-            let incomplete = position == bytes.len() || next.is_ok_and(|it| it.entry.term < self.last_term());
+            let is_left_over = next.is_ok_and(|next| next.entry.term < self.last_term());
+            let incomplete = position == bytes.len() || is_left_over;
             self.defect = Some(Defect { error, bytes: bytes.len() - position, incomplete });
             return None;
         }
         Some(position)
     }
 
+    /// Verifies and adds the entry at the start of `bytes`, and returns its size.
     fn read_entry(&mut self, bytes: &Bytes) -> Result<usize, EntryError> {
         let entry::Decoded { entry, size, term_verified } = entry::decode(bytes, self.end())?;
-        // Every term but the first starts with a no-op, and no other entry is one.
+
+        // In format version 1 the CRC does not cover the term. But every term except the first starts with a
+        // no-op, and no other entry is one, so the term must rise exactly there.
         let starts_term = entry.payload == Payload::NoOp || entry.offset == MetadataOffset::ZERO;
-        if entry.term < self.last_term() || (!term_verified && starts_term != (entry.term > self.last_term()))
-        {
+        let term_rises = entry.term > self.last_term();
+        let is_term_credible = term_verified || starts_term == term_rises;
+        if entry.term < self.last_term() || !is_term_credible {
             return Err(EntryError::Term);
         }
+
         self.entries.push(entry);
         Ok(size)
     }
@@ -186,17 +243,26 @@ impl Scan {
         self.entries.last().map_or(snapshot, |entry| entry.term)
     }
 
-    /// The first defect, or else this reason to believe that the log ends too early.
+    /// The error for a log that ends too early. It names the damage that the scan has found, which is the
+    /// likely cause. Without any, it gives `why` and the end of the log.
     pub(crate) fn into_damage(self, why: impl Display) -> MetadataLogError {
+        if let Some(defect) = self.defect {
+            return defect.error;
+        }
+        if let Some(covered) = self.covered {
+            return covered.error;
+        }
+
         let (path, position) = self.last_segment();
-        let at_end = damage(&path, position, self.end(), why);
-        self.defect.map(|defect| defect.error).or(self.covered.map(|(_, error)| error)).unwrap_or(at_end)
+        damage(&path, position, self.end(), why)
     }
 
+    /// The path and the intact size of the last segment, or of the empty one with which the log would start.
     fn last_segment(&self) -> (PathBuf, usize) {
-        let (base, size) =
-            self.segments.last().map_or((self.start(), 0), |(base, bytes)| (*base, bytes.len()));
-        (segment_path(&self.dir, base), size)
+        match self.segments.last() {
+            Some(segment) => (segment_path(&self.dir, segment.base), segment.intact.len()),
+            None => (segment_path(&self.dir, self.start()), 0),
+        }
     }
 
     /// Requires every entry below `synced_end`.
@@ -212,21 +278,16 @@ impl Scan {
     pub(crate) fn require_plausible(self, disk: &dyn Disk) -> Result<Scan, MetadataLogError> {
         let (path, size) = self.last_segment();
         let index = files::read(disk, &path.with_extension("index"))?.unwrap_or_default();
-        let mut positions = index.as_chunks::<8>().0.iter().map(|entry| u64::from_be_bytes(*entry) as u32);
         let epochs = files::read(disk, &self.dir.join(LEADER_EPOCH_CHECKPOINT))?.unwrap_or_default();
-        let contradicts = |line: &str| {
-            let (term, offset) = line.split_once(' ')?;
-            let term = Term(term.parse().ok()?);
-            let offset = offset.parse::<i64>().ok()?;
-            let entry = self.entries.get(usize::try_from(offset.checked_sub(self.start().0)?).ok()?);
-            let unexplained = offset > self.end().0 || (self.defect.is_none() && term > self.last_term());
-            Some(entry.map_or(unexplained, |entry| entry.term != term))
-        };
-        if self.defect.as_ref().is_some_and(|defect| !defect.incomplete)
-            || (self.covered.is_some() && self.entries.is_empty())
-            || segment_bases(disk, &self.dir)?.last().is_some_and(|base| *base > self.end())
-            || positions.any(|position| position as usize > size)
-            || String::from_utf8_lossy(&epochs).lines().any(|line| contradicts(line) == Some(true))
+
+        let is_worse_than_torn = self.defect.as_ref().is_some_and(|defect| !defect.incomplete);
+        // Without an intact entry after it, covered damage may reach beyond the snapshot.
+        let has_unbounded_damage = self.covered.is_some() && self.entries.is_empty();
+        if is_worse_than_torn
+            || has_unbounded_damage
+            || self.has_segment_beyond_end(disk)?
+            || index_points_beyond(&index, size)
+            || self.contradicts_epoch_checkpoint(&epochs)
         {
             return Err(
                 self.into_damage("the log ends, but its index or epoch checkpoint lists other entries")
@@ -235,28 +296,59 @@ impl Scan {
         Ok(self)
     }
 
-    /// The event reason and text for each repair that [`Scan::repair`] makes.
-    pub(crate) fn repairs(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let torn = self.defect.iter().map(|Defect { error, bytes, .. }| {
-            ("torn-tail", format!("truncated {bytes} bytes of an unsynced tail of the metadata log: {error}"))
+    fn has_segment_beyond_end(&self, disk: &dyn Disk) -> Result<bool, MetadataLogError> {
+        Ok(segment_bases(disk, &self.dir)?.last().is_some_and(|base| *base > self.end()))
+    }
+
+    /// Whether `leader-epoch-checkpoint`, which lists the first offset of each term, describes another log.
+    fn contradicts_epoch_checkpoint(&self, content: &[u8]) -> bool {
+        String::from_utf8_lossy(content).lines().filter_map(parse_term_start).any(|first| {
+            let distance = first.offset.0.checked_sub(self.start().0);
+            let Some(index) = distance.and_then(|distance| usize::try_from(distance).ok()) else {
+                // The term began within the snapshot.
+                return false;
+            };
+
+            match self.entries.get(index) {
+                Some(entry) => entry.term != first.term,
+                None if first.offset > self.end() => true,
+                // A new term may begin right at the end only if its first entry is the torn one.
+                None => first.term > self.last_term() && self.defect.is_none(),
+            }
+        })
+    }
+
+    /// Describes the damage that [`Scan::repair`] removes.
+    pub(crate) fn repairs(&self) -> impl Iterator<Item = Repair> {
+        let torn = self.defect.iter().map(|Defect { error, bytes, .. }| Repair {
+            reason: "torn-tail",
+            text: format!("truncated {bytes} bytes of an unsynced tail of the metadata log: {error}"),
         });
-        torn.chain(self.covered.iter().map(|(_, error)| {
-            (QuorumEvent::COVERED, format!("dropped damaged entries that the snapshot contains: {error}"))
-        }))
+        let covered = self.covered.iter().map(|CoveredDamage { error, .. }| Repair {
+            reason: QuorumEvent::COVERED,
+            text: format!("dropped damaged entries that the snapshot contains: {error}"),
+        });
+        torn.chain(covered)
     }
 
     /// Reduces the segments on disk to the intact part. The caller has verified that nothing synced is lost.
     pub(crate) fn repair(&self, disk: &dyn Disk) -> Result<(), MetadataLogError> {
-        if let (Some((damaged, _)), Some((base, bytes))) = (&self.covered, self.segments.first()) {
-            files::replace(disk, &segment_path(&self.dir, *base), bytes)?;
+        // The intact entries are durable in a new segment before the damaged one is renamed.
+        if let Some(CoveredDamage { segment: damaged, .. }) = &self.covered
+            && let Some(first) = self.segments.first()
+        {
+            files::replace(disk, &segment_path(&self.dir, first.base), &first.intact)?;
             disk.rename(damaged, &damaged.with_added_extension("damaged")).at(DiskOp::Rename, damaged)?;
         }
+
+        // This removes the segments after the intact part, and those that the snapshot has replaced.
         for base in segment_bases(disk, &self.dir)?.into_iter().rev() {
-            if self.segments.iter().all(|(needed, _)| *needed != base) {
+            if self.segments.iter().all(|needed| needed.base != base) {
                 files::remove(disk, &segment_path(&self.dir, base))?;
             }
         }
         files::sync_dir(disk, &self.dir)?;
+
         if self.defect.is_some() && !self.segments.is_empty() {
             let (path, size) = self.last_segment();
             let file = disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
@@ -271,27 +363,58 @@ fn damage(path: &Path, position: usize, offset: MetadataOffset, why: impl Displa
     MetadataLogError::damaged(path, format!("at offset {offset} (byte {position}): {why}"))
 }
 
+/// Searches for the intact entry with this offset, from byte `from` on. It tries every position, because the
+/// length of a damaged batch cannot be trusted. A batch begins with its offset.
+fn find_entry(bytes: &Bytes, from: usize, offset: MetadataOffset) -> Option<usize> {
+    (from..bytes.len()).find(|&position| {
+        bytes[position..].starts_with(&offset.0.to_be_bytes())
+            && entry::decode(&bytes.slice(position..), offset).is_ok()
+    })
+}
+
+/// Whether an offset index lists a batch beyond the segment's intact size. The last four of an index entry's
+/// eight bytes are its position.
+fn index_points_beyond(index: &[u8], size: usize) -> bool {
+    let (entries, _) = index.as_chunks::<8>();
+    let mut positions = entries.iter().map(|entry| u64::from_be_bytes(*entry) as u32);
+    positions.any(|position| position as usize > size)
+}
+
+/// Parses a line `TERM OFFSET` of the epoch checkpoint; `None` for its header and for malformed lines.
+fn parse_term_start(line: &str) -> Option<Position> {
+    let (term, offset) = line.split_once(' ')?;
+    Some(Position { offset: MetadataOffset(offset.parse().ok()?), term: Term(term.parse().ok()?) })
+}
+
 /// Whether the bytes are zeros or the first part of a batch, rather than a batch with a damaged length.
 fn is_incomplete(bytes: &[u8]) -> bool {
     if bytes.len() < HEADER_BYTES || bytes.iter().all(|byte| *byte == 0) {
         return true;
     }
     let Err(BatchError::CutShort { want, .. }) = BatchHeader::parse(bytes) else { return false };
-    // The only record starts with its own length, a zigzag varint.
-    let mut length = 0;
-    for (index, byte) in bytes[HEADER_BYTES..].iter().take(5).enumerate() {
-        length |= u64::from(byte & 0x7f) << (7 * index);
-        if byte & 0x80 == 0 {
-            return (HEADER_BYTES + index + 1) as u64 + length / 2 == want as u64;
+
+    // The header announces more bytes than there are. The only record starts with its own length, a zigzag
+    // varint. If the two lengths agree, the header is right and the write was interrupted.
+    let mut zigzag = 0;
+    for (index, byte) in bytes[HEADER_BYTES..].iter().take(MAX_VARINT_BYTES).enumerate() {
+        zigzag |= u64::from(byte & 0x7f) << (7 * index);
+        let is_last_byte = byte & 0x80 == 0;
+        if is_last_byte {
+            let record_start = (HEADER_BYTES + index + 1) as u64;
+            let record_length = zigzag / 2;
+            return record_start + record_length == want as u64;
         }
     }
-    bytes.len() < HEADER_BYTES + 5
+
+    // The varint has no last byte: either the write ended within it, or it is too long to be one.
+    bytes.len() < HEADER_BYTES + MAX_VARINT_BYTES
 }
 
 fn segment_path(dir: &Path, base: MetadataOffset) -> PathBuf {
     dir.join(format!("{:020}.log", base.0))
 }
 
+/// The base offsets of the segment files, in ascending order.
 fn segment_bases(disk: &dyn Disk, dir: &Path) -> Result<Vec<MetadataOffset>, MetadataLogError> {
     let base = |name: &String| {
         let stem = name.strip_suffix(".log").filter(|stem| stem.len() == 20 && stem.starts_with('0'))?;

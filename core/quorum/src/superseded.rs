@@ -1,7 +1,12 @@
 //! Keeps the controller of a replaced host from taking its vote back while its successor restarts.
 //!
-//! The leader admits any directory that responds under a voter's id. A replaced one gives itself away: its own voter
-//! set still names it. Since it is refused in both directions, it never learns a newer set.
+//! The leader admits any directory that responds under a voter's id. So without this check in the handshake:
+//!
+//! 1. Controller 3 fails on host A. It is started on host B with an empty directory, which the leader admits.
+//! 2. Host A boots again while B restarts. The leader admits A's directory, and B has lost its vote.
+//!
+//! A replaced directory can be told from a new one: its own voter set names it, and a later set does not. It
+//! is refused in both directions, so it never learns that later set.
 
 use minikafka_model::{ControllerId, DirectoryId};
 use minikafka_raft::VotersAt;
@@ -36,8 +41,8 @@ pub struct Superseded {
 }
 
 impl Membership<'_> {
-    /// Compares it with the committed voters of another controller. Static voters need no check, because the leader
-    /// calls only their configured endpoints.
+    /// Compares it with the committed voters of another controller. Static voters need no check, because the
+    /// leader calls only their configured endpoints.
     ///
     /// # Errors
     /// The two must not connect.
@@ -45,11 +50,13 @@ impl Membership<'_> {
         let names_it = |set: &VotersAt| set.voters.directory(self.id) == Some(self.directory);
         let has_lost_its_vote =
             names_it(self.voters) && other.offset > self.voters.offset && !names_it(other);
+
         let Some(newer) = other.voters.directory(self.id) else { return Ok(()) };
         if self.forced_over.contains(&newer) {
             return Ok(());
         }
 
+        // At the same endpoint there is no second host: the old disk was only mounted again.
         match other.voters.endpoints().get(&self.id) {
             Some(successor) if has_lost_its_vote && successor != self.endpoint => Err(Superseded {
                 id: self.id,

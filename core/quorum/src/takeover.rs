@@ -4,7 +4,8 @@
 //! 2. It fences them all, and the standby controllers pass that on.
 //! 3. Every leader resigns, although clients and followers reach it.
 //!
-//! The active controller cannot tell this from the death of all brokers. A standby can, because they report it.
+//! The active controller cannot tell this from the death of all brokers. A standby can, because they report
+//! it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,12 +20,17 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(4);
 /// The brokers that have reported the leader of one term as unreachable.
 #[derive(Debug, Default)]
 pub(crate) struct Takeover {
+    /// The term of the reports; `None` before the first.
     term: Option<Term>,
+    /// The time of each broker's latest report.
     reports: BTreeMap<BrokerId, Mono>,
+    /// Since when the reporters have outnumbered the other unfenced brokers.
     justified_since: Option<Mono>,
 }
 
 impl Takeover {
+    /// Adds a report. The count and the wait start again in a new term, or if all earlier reports have
+    /// expired.
     pub(crate) fn record(&mut self, now: Mono, term: Term, broker: BrokerId) {
         self.reports.retain(|_, at| now.since(*at) < REPORT_LIFETIME);
         if self.term != Some(term) || self.reports.is_empty() {
@@ -42,7 +48,9 @@ impl Takeover {
             self.justified_since = None;
             return false;
         }
-        now.since(*self.justified_since.get_or_insert(now)) >= STAGGER * rank
+
+        let justified_since = *self.justified_since.get_or_insert(now);
+        now.since(justified_since) >= STAGGER * rank
     }
 
     pub(crate) fn reporters(&self) -> Vec<i32> {

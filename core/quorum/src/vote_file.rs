@@ -1,4 +1,7 @@
 //! `quorum-state`: the term, the vote and the committed voter set, as JSON that is replaced atomically.
+//!
+//! A voter that forgot its vote could vote twice in a term, and so elect two leaders. A checksum shows damage
+//! to the file. An intact but older copy shows against the [`VoteDigest`] in `quorum-checkpoint`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,8 +33,11 @@ struct Stored {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredVoters {
+    /// The offset of the entry with this set.
     offset: MetadataOffset,
+    /// The directory id of each voter, by node id.
     directories: BTreeMap<i32, DirectoryId>,
+    /// Empty while the set is static.
     #[serde(default, skip_serializing_if = "Endpoints::is_empty")]
     endpoints: Endpoints,
 }
@@ -40,8 +46,11 @@ struct StoredVoters {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoteDigest {
     pub(crate) term: Term,
+    /// Whether a vote was cast in that term.
     voted: bool,
+    /// The offset of the committed voter set.
     voters_offset: Option<MetadataOffset>,
+    /// The CRC-32 of the term, the vote and the voter set.
     checksum: u32,
 }
 
@@ -54,6 +63,7 @@ impl VoteDigest {
             hasher.update(&set.offset.0.to_be_bytes());
             hasher.update(&set.voters.encode());
         }
+
         VoteDigest {
             term: state.term,
             voted: state.voted_for.is_some(),
@@ -62,6 +72,8 @@ impl VoteDigest {
         }
     }
 
+    /// Whether this state was saved after `other`. The term only rises. Within a term, a vote is never taken
+    /// back and the voter set only advances.
     pub(crate) fn is_newer_than(&self, other: &VoteDigest) -> bool {
         (self.term, self.voted, self.voters_offset) > (other.term, other.voted, other.voters_offset)
     }
@@ -71,6 +83,7 @@ impl VoteDigest {
 #[derive(Debug, Default)]
 pub(crate) struct Vote {
     pub(crate) state: HardState,
+    /// False for a file of version 1, and in place of a missing file.
     pub(crate) has_checksum: bool,
 }
 
@@ -95,10 +108,12 @@ impl VoteFile {
         Ok(self.read()?.unwrap_or_default().state)
     }
 
+    /// Reads and verifies the file; `None` if it is missing.
     pub(crate) fn read(&self) -> Result<Option<Vote>, MetadataLogError> {
         let Some(bytes) = files::read(&*self.disk, &self.path)? else { return Ok(None) };
         let stored: Stored =
             serde_json::from_slice(&bytes).map_err(|error| MetadataLogError::damaged(&self.path, error))?;
+
         let voters = stored.voters.map(|set| VotersAt {
             offset: set.offset,
             voters: VoterSet(
@@ -107,6 +122,7 @@ impl VoteFile {
             ),
         });
         let state = HardState { term: stored.term, voted_for: stored.voted_for, voters };
+
         let expected = match stored.version {
             1 => None,
             VERSION => Some(VoteDigest::of(&state).checksum),
@@ -134,6 +150,7 @@ impl VoteFile {
         let checksum = Some(VoteDigest::of(state).checksum);
         let stored =
             Stored { version: VERSION, term: state.term, voted_for: state.voted_for, voters, checksum };
+
         let bytes =
             serde_json::to_vec(&stored).map_err(|error| MetadataLogError::unsupported(&self.path, error))?;
         files::replace(&*self.disk, &self.path, &bytes)

@@ -1,12 +1,16 @@
-//! Keeps the metadata of this controller apart from other histories: those of another founding, and those of a quorum
-//! that was restored without it.
+//! Keeps the metadata of this controller apart from other histories with the same cluster id, which Raft's
+//! terms and offsets cannot tell from its own. They arise in two ways:
+//!
+//! - Whenever all voters start empty, they *found* a cluster. Each such *founding* gets a random id, which
+//!   accompanies the messages. A cluster of an older release gets its id later, in an upgrade.
+//! - A quorum is restored from a backup without this controller, and uses the same offsets again.
 
 use minikafka_metadata::{Image, contradiction, encode_snapshot};
 use minikafka_model::{Founding, MetadataOffset, seeded_bug};
 use minikafka_raft::{Message, RaftLog};
 use minikafka_storage::DiskOp;
 
-use super::Engine;
+use super::state::Engine;
 use crate::error::{At, QuorumError};
 use crate::files::{self, REPLACED_DIR};
 use crate::seeded::SeededBug;
@@ -14,24 +18,28 @@ use crate::snapshot::Snapshot;
 
 impl<R> Engine<R> {
     /// The founding that this controller belongs to. `None` while it is new.
+    ///
+    /// Until it has committed one, this is the founding of the leader that sent its first entries.
     pub fn founding(&self) -> Option<Founding> {
         let source = if self.has_empty_log() { None } else { self.voter.source_founding };
         self.committed_founding().or(source)
     }
 
-    /// After a start, the checkpoint knows more than the entries that are applied so far.
+    /// The checkpoint comes first, because after a start it knows more than the entries that are applied so
+    /// far. If its founding has no id, the image comes first: it may have the entry that assigns one.
     fn committed_founding(&self) -> Option<Founding> {
         let stored = self.voter.store.checkpoint.get().founding;
-        stored.filter(|it| it.has_id()).or(self.image().founding()).or(stored)
+        stored.filter(|founding| founding.has_id()).or(self.image().founding()).or(stored)
     }
 
     fn has_empty_log(&self) -> bool {
         self.raft().log_end() == MetadataOffset::ZERO
     }
 
-    /// Whether Raft may see a message. Without this check:
+    /// Whether Raft may see a message, which it may not from another founding. Without this check:
     ///
-    /// 1. All voters start without their disks, found a second cluster, and raise its term above the real one.
+    /// 1. All voters start without their disks, found a second cluster, and raise its term above the real
+    ///    one.
     /// 2. One returns with its disk, and follows the new leader.
     /// 3. Both logs begin with term 1, so it takes the leader's entries for a continuation of its own.
     pub(super) fn admit_message(&mut self, founding: Option<Founding>, message: &Message) -> bool {
@@ -39,6 +47,8 @@ impl<R> Engine<R> {
         if Founding::check(self.founding(), founding).is_err() {
             return false;
         }
+
+        // A new controller joins the founding of the leader that sends it entries.
         if self.has_empty_log() && matches!(message, Message::AppendRequest(_)) {
             self.voter.source_founding = founding;
         }
@@ -55,12 +65,15 @@ impl<R> Engine<R> {
         Ok(checkpoint.record_commit(self.voter.committed.applied)?)
     }
 
-    /// A snapshot replaces the whole log, and its term says little about the entries before its end.
+    /// Fails if the leader's snapshot cannot follow from what this controller has committed. Raft compares
+    /// only terms, and the snapshot is about to replace what may be the last copy of that metadata.
     pub(super) fn check_snapshot(&mut self, snapshot: &Image) -> Result<(), QuorumError> {
+        // After a start the image lacks entries that the checkpoint knows to be committed. A copy catches up.
         let mut committed = self.voter.committed.clone();
         if let Some(end) = self.voter.store.checkpoint.get().committed_end {
             committed.apply(end.min(self.log().end()), self.log(), |_, _| {})?;
         }
+
         if let Some(evidence) = contradiction(&committed.image, snapshot) {
             let text = format!(
                 "the leader's snapshot contradicts what this controller has committed: it {evidence}"
@@ -68,8 +81,9 @@ impl<R> Engine<R> {
             return Err(QuorumError::OtherHistory(text));
         }
 
-        // Without the entries in between, a deleted topic looks like one that a restore has lost. On a full disk it
-        // was probably deleted to make space, and the copy must not hold that up.
+        // Without the entries in between, a deleted topic looks like one that a restore has lost, so the old
+        // metadata is kept. On a full disk the topic was probably deleted to make space, and a copy must not
+        // hold that up.
         let lacks_topic = committed.image.topics().keys().any(|id| snapshot.topic(*id).is_none());
         if lacks_topic && !self.stats.disk_full {
             self.keep_replaced(&committed.image)?;
@@ -82,6 +96,7 @@ impl<R> Engine<R> {
         let Some((last, voters)) = image.position().zip(self.raft().committed_voters()) else {
             return Ok(());
         };
+
         let disk = &*self.directory.disk;
         let dir = self.directory.path(REPLACED_DIR);
         disk.create_dir(&dir).at(DiskOp::CreateDir, &dir)?;

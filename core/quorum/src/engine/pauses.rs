@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use minikafka_model::{Mono, seeded_bug};
 
-use super::Engine;
+use super::state::Engine;
 use crate::event::QuorumEvent;
 use crate::seeded::SeededBug;
 
@@ -17,6 +17,7 @@ const STALL_TIME: Duration = Duration::from_secs(3);
 /// Shows other threads that the engine has run.
 #[derive(Debug, Clone, Copy)]
 pub struct Pulse {
+    /// When the runtime took it.
     at: Mono,
     /// Whether the quorum has voters that can go on without this controller.
     has_other_voters: bool,
@@ -29,7 +30,7 @@ impl Pulse {
     /// How long the engine has been stalled, if it is.
     pub fn stalled_for(self, now: Mono) -> Option<Duration> {
         let age = now.since(self.at);
-        (age >= STALL_TIME).then_some(age)
+        if age >= STALL_TIME { Some(age) } else { None }
     }
 
     /// Whether brokers must be sent on to other controllers. The last state of this one still says that it
@@ -40,6 +41,7 @@ impl Pulse {
 }
 
 impl<R> Engine<R> {
+    /// The proof, for other threads, that the engine has run at `now`.
     pub fn pulse(&self, now: Mono) -> Pulse {
         let has_other_voters = !self.is_sole_voter();
         seeded_bug!(self.directory.bug, StalledControllerKeepsBrokers => let has_other_voters = false);
