@@ -11,6 +11,7 @@ use crate::config::ControlConfig;
 use crate::draft::{DecisionContext, Draft};
 use crate::duplicates::Duplicate;
 use crate::event::ControlEvent;
+use crate::invariant;
 use crate::node_levels::{NodeLevels, VoterLevels};
 use crate::producer_ids::first_id_by_clock;
 use crate::response::{Refusal, Response};
@@ -206,12 +207,17 @@ impl Active {
 
     /// Finishes a decision: applies the draft's records to the image, although they are not committed yet.
     pub(crate) fn settle(&mut self, at: &DecisionContext, draft: Draft<'_>, response: Response) -> Decision {
+        debug_assert_eq!(draft.at.next, at.next, "a draft becomes the entry for which it was decided");
+
         let Draft { records, events, .. } = draft;
         if !records.is_empty()
             && let Err(error) = self.image.apply(at.next, &records)
         {
             panic!("the controller generated an entry that cannot be applied: {error}");
         }
+
+        invariant::assert_brokers_left(&self.image, &records);
+        invariant::assert_sessions_are_current(&self.image, &self.sessions);
         Decision { records, answer: response, events }
     }
 }

@@ -18,6 +18,7 @@ use crate::command::Overrides;
 use crate::config::ControlConfig;
 use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
+use crate::invariant;
 use crate::letter_case::LetterCase;
 use crate::reason::Reason;
 use crate::rng::SeededRng;
@@ -204,6 +205,8 @@ impl<'a> Draft<'a> {
     /// Adds the record and the events of a planned change to the draft.
     pub(crate) fn write_change(&mut self, at: TopicPartition, change: &Change, reason: Reason) {
         let Some(before) = self.image.partition(at).cloned() else { return };
+        invariant::assert_partition_change(&self.image, &before, change);
+
         self.emit_change(at, &before, change, reason);
         self.put(Record::PartitionChange(PartitionChange::between(at, &before, &change.after)));
     }

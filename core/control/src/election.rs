@@ -160,6 +160,14 @@ pub fn change_partition(
     }
     after.partition_epoch = before.partition_epoch.next();
 
+    debug_assert!(
+        elected != Some(Elected::Unclean) || rules.kind == ElectionKind::Unclean,
+        "only an unclean election chooses an arbitrary replica"
+    );
+    debug_assert!(
+        after.elr.iter().all(|id| !update.unclean_shutdown.contains(id)),
+        "a broker that may have lost records is not in the ELR: {after:?}"
+    );
     assert!(leader.is_none_or(|id| after.isr.contains(&id)), "the leader is outside the ISR: {after:?}");
     Some(Change { after, elected, completed_reassignment })
 }

@@ -99,9 +99,19 @@ impl Draft<'_> {
             self.hand_over_leaderships(sessions, broker, space);
         }
 
+        let fenced = matches!(next, State::Fenced | State::ShutdownNow);
+        debug_assert_eq!(
+            self.image.broker(broker).map(|registered| registered.fenced),
+            Some(fenced),
+            "the response and the metadata agree on whether a broker is fenced"
+        );
+        debug_assert!(
+            fenced || sessions.get(broker, known.epoch).is_some(),
+            "a heartbeat leaves an unfenced broker with a session that can expire"
+        );
         Response::Heartbeat(HeartbeatReply {
             caught_up,
-            fenced: matches!(next, State::Fenced | State::ShutdownNow),
+            fenced,
             should_shut_down: next == State::ShutdownNow,
             probe_request,
         })
@@ -172,6 +182,10 @@ impl Draft<'_> {
             }
             (_, State::Unfenced) => {
                 let metadata_offset = session.metadata_offset;
+                debug_assert!(
+                    metadata_offset >= Some(known.registered_at()),
+                    "a broker is unfenced only after it has applied its own registration"
+                );
                 self.emit(ControlEvent::Unfencing { broker, broker_epoch, metadata_offset });
                 self.set_flags(known, Flags { fenced: Some(false), in_controlled_shutdown: Some(false) });
                 self.elect_where_leaderless(Reason::BrokerUnfenced);
@@ -188,6 +202,8 @@ impl Draft<'_> {
     /// Takes the broker out of every ISR, and then fences it. Without that, writes would wait for a dead
     /// follower until its leader notices the lag, and a dead leader would never be replaced.
     pub(crate) fn fence(&mut self, known: &BrokerRegistration, reason: Reason, silent_ms: Option<u64>) {
+        debug_assert!(!known.fenced, "only an unfenced broker is fenced");
+
         let broker = known.id;
         let broker_epoch = known.epoch;
         self.emit(ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms });

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::{BrokerId, ErrorCode};
 
-use crate::draft::Draft;
 use crate::response::Refusal;
 use crate::topic_name::METADATA_TOPIC;
 
@@ -33,17 +32,15 @@ impl LetterCase {
             names: names.map(|name| (name.to_ascii_lowercase(), name.to_owned())).collect(),
         }
     }
-}
 
-impl Draft<'_> {
     /// Refuses a new topic whose name differs from another's only in letter case, and otherwise reserves the
     /// name for the rest of the request. It does neither if no replica is on a disk that ignores case.
-    pub(crate) fn check_letter_case(
+    pub(crate) fn check_and_reserve(
         &mut self,
         name: &str,
         partitions: &[PartitionState],
     ) -> Result<(), Refusal> {
-        let LetterCase { brokers, names } = &mut self.letter_case;
+        let LetterCase { brokers, names } = self;
         let mut replicas = partitions.iter().flat_map(|state| &state.replicas);
         let Some(broker) = replicas.find(|id| brokers.contains(id)) else { return Ok(()) };
 

@@ -17,7 +17,8 @@
 //!    every proposed member is eligible.
 //! 3. [`change_partition`] (`election.rs`) computes the partition's next state: its leader, its ISR, its
 //!    eligible leader replicas (ELR) and its epochs.
-//! 4. The draft turns the difference into a `PartitionChange` record and a [`ControlEvent::IsrShrink`].
+//! 4. The draft turns the difference into a `PartitionChange` record and a [`ControlEvent::IsrShrink`]. A debug
+//!    build first checks it against the rules for every partition change (`invariant.rs`).
 //! 5. `control.rs` applies the record to the speculative image, so that the next command sees it, and returns
 //!    the decision. `core/quorum/src/event_queue.rs` holds the response until the record is committed.
 //!
@@ -48,6 +49,7 @@ mod former_directories;
 mod hang_reports;
 mod heartbeat;
 mod hung_replicas;
+mod invariant;
 mod isr_edit;
 mod key_rules;
 mod letter_case;

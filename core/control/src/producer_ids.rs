@@ -39,6 +39,12 @@ impl Draft<'_> {
         };
 
         self.put(Record::ProducerIds { broker: from.broker, epoch: from.epoch, next: ProducerId(next) });
+        debug_assert_eq!(
+            self.image.next_producer_id().0 - first.0,
+            i64::from(PRODUCER_ID_BLOCK),
+            "the metadata records every producer id that a broker receives as used"
+        );
+
         self.emit(ControlEvent::ProducerIds { broker: from.broker, first, count: PRODUCER_ID_BLOCK });
         Response::ProducerIds { first, count: PRODUCER_ID_BLOCK }
     }

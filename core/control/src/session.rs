@@ -98,6 +98,11 @@ impl Sessions {
         self.by_broker.get(&broker).filter(|session| session.epoch == epoch)
     }
 
+    /// The broker and the broker epoch of each session.
+    pub(crate) fn registrations(&self) -> impl Iterator<Item = (BrokerId, BrokerEpoch)> {
+        self.by_broker.iter().map(|(broker, session)| (*broker, session.epoch))
+    }
+
     /// Whether the broker can append, and since when. `None` until its session has had a heartbeat.
     pub(crate) fn space(&self, broker: BrokerId) -> Option<SpaceReport> {
         self.by_broker.get(&broker)?.space
@@ -132,6 +137,10 @@ impl Sessions {
         if session.epoch < epoch {
             *session = fresh;
         }
+        debug_assert_eq!(
+            session.epoch, epoch,
+            "an earlier incarnation never renews the session of a later one"
+        );
         session.contact = session.contact.max(at);
         session
     }

@@ -192,7 +192,7 @@ impl Draft<'_> {
         } else {
             self.manual_partitions(&topic)?
         };
-        self.check_letter_case(&topic.name, &partitions)?;
+        self.letter_case.check_and_reserve(&topic.name, &partitions)?;
         self.charge_mutations(partitions.len())?;
 
         let replication_factor = partitions.first().map_or(0, |state| state.replicas.len());
