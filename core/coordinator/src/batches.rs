@@ -1,4 +1,7 @@
 //! Packs the records of many operations into few batches.
+//!
+//! The shard packs after each operation, and appends the batches when it is next polled. A batch is
+//! replicated entirely or not at all, so an operation whose records share one batch is atomic.
 
 use bytes::Bytes;
 use minikafka_model::WallMs;
@@ -14,10 +17,12 @@ pub(crate) type KeyValue = (Bytes, Option<Bytes>);
 pub(crate) enum Unwritten {
     /// Records, with their producer if they are transactional.
     Records(BatchBuilder, Option<ProducerStamp>),
+    /// A transaction marker, and whether it raises the producer's epoch (KIP-890).
     Marker(Marker, bool),
 }
 
 impl Unwritten {
+    /// The number of offsets that the batch will take.
     pub(crate) fn count(&self) -> i64 {
         match self {
             Unwritten::Records(batch, _) => batch.count().into(),
@@ -25,6 +30,15 @@ impl Unwritten {
         }
     }
 
+    /// Whether non-transactional records of `bytes` may join this batch.
+    fn accepts(&self, bytes: usize, max_bytes: usize) -> bool {
+        match self {
+            Unwritten::Records(batch, None) => batch.size() + bytes <= max_bytes,
+            Unwritten::Records(_, Some(_)) | Unwritten::Marker(..) => false,
+        }
+    }
+
+    /// Encodes the batch for its append.
     pub(crate) fn finish(self) -> Result<Content, ShardError> {
         match self {
             Unwritten::Records(mut batch, producer) => {
@@ -43,12 +57,16 @@ impl Unwritten {
 pub(crate) fn pack(batches: &mut Vec<Unwritten>, records: &[KeyValue], now: WallMs, max_bytes: usize) {
     let size = |(key, value): &KeyValue| BatchBuilder::size_of_record(Some(key), value.as_deref(), &[]);
     for (index, record) in records.iter().enumerate() {
+        // The first record asks for the space of all, so that the operation does not begin in a batch that
+        // has space for only a part of it.
         let needed = if index == 0 { records.iter().map(size).sum() } else { size(record) };
-        if !matches!(batches.last(), Some(Unwritten::Records(it, None)) if it.size() + needed <= max_bytes) {
+        if !batches.last().is_some_and(|last| last.accepts(needed, max_bytes)) {
             batches.push(Unwritten::Records(BatchBuilder::with_capacity(needed.min(max_bytes)), None));
         }
+
         let Some(Unwritten::Records(batch, _)) = batches.last_mut() else { unreachable!("a batch is open") };
-        batch.push(now.0, Some(&record.0), record.1.as_deref(), &[]);
+        let (key, value) = record;
+        batch.push(now.0, Some(key), value.as_deref(), &[]);
     }
 }
 

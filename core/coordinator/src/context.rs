@@ -1,4 +1,7 @@
-//! The inputs and outputs of one operation.
+//! The inputs and outputs of one operation: a request, a tick or the activation of a state machine.
+//!
+//! The shard creates a [`Context`] for each. Nothing here reaches the log or a client: the context only
+//! collects records, responses and events, which the shard takes when the operation has returned.
 
 use bytes::Bytes;
 use minikafka_metadata::{Image, PartitionState};
@@ -31,6 +34,7 @@ pub struct Context<'a, R, E> {
     pub epoch: LeaderEpoch,
     /// The latest epoch of that leadership that the shard has seen.
     pub leader_epoch: LeaderEpoch,
+    /// This broker.
     pub(crate) broker: BrokerId,
     /// The high watermark that the shard last saw.
     pub high_watermark: Offset,
@@ -44,11 +48,16 @@ pub struct Context<'a, R, E> {
     pub stalled: bool,
     /// The enabled bug, in tests.
     pub seeded: Option<SeededBug>,
+    /// The offset that the first of `records` will get.
     pub(crate) first_offset: Offset,
+    /// The records outside any transaction.
     pub(crate) records: Vec<KeyValue>,
+    /// One producer's transactional records, or one marker. It follows `records` in the log.
     pub(crate) transactional: Option<Unwritten>,
+    /// The results of this operation's request, and of the parked ones that it has completed.
     pub(crate) responses: Vec<(Ticket, Result<Outcome<R>, ErrorCode>)>,
     pub(crate) events: Vec<E>,
+    /// If it is set, the shard discards the other outputs and its state.
     pub(crate) failure: Option<ShardError>,
 }
 
@@ -56,11 +65,13 @@ impl<R, E> Context<'_, R, E> {
     /// Whether this metadata of the shard's partition ends its leadership. The replica may not have applied
     /// the metadata yet.
     pub fn is_replaced_in(&self, state: &PartitionState) -> bool {
+        // Only the very next epoch continues a leadership. After a gap, another broker may have led.
         let continues = state.leader == Some(self.broker) && state.leader_epoch == self.leader_epoch.next();
         state.leader_epoch > self.leader_epoch && !continues
     }
 
-    /// The offset that the next record will get.
+    /// The offset that the next record will get. It does not count this operation's transactional records or
+    /// marker, which come last.
     pub fn next_offset(&self) -> Offset {
         self.first_offset.plus(self.records.len() as i64)
     }
@@ -74,13 +85,20 @@ impl<R, E> Context<'_, R, E> {
     /// batch of their own.
     pub fn write_transactional(&mut self, producer: ProducerStamp, key: &[u8], value: &[u8]) {
         let open = || Unwritten::Records(BatchBuilder::new(), Some(producer));
-        if let Unwritten::Records(batch, _) = self.transactional.get_or_insert_with(open) {
+        let unwritten = self.transactional.get_or_insert_with(open);
+        debug_assert!(
+            matches!(unwritten, Unwritten::Records(_, Some(owner)) if owner.id == producer.id),
+            "an operation writes in one producer's transaction, and not after a marker"
+        );
+
+        if let Unwritten::Records(batch, _) = unwritten {
             batch.push(self.now.wall.0, Some(key), Some(value), &[]);
         }
     }
 
     /// Writes a transaction marker after the operation's other records, which must not be transactional.
     pub fn write_marker(&mut self, marker: Marker, v2: bool) {
+        debug_assert!(self.transactional.is_none(), "a marker is its operation's only transactional write");
         self.transactional = Some(Unwritten::Marker(marker, v2));
     }
 

@@ -1,12 +1,37 @@
 //! Runs a [`StateMachine`] on one partition of a replicated internal topic.
 //!
-//! A [`Shard`] replays the log when the local replica becomes the leader, and drops its state when the leader
-//! epoch ends. An operation changes the state at once and writes records that describe the change. The
-//! records of many operations are appended as one batch, and a response that depends on them is held until
-//! the high watermark has passed them. If an append fails, the shard rolls back by loading the log again.
+//! The group coordinator and the transaction coordinator are such state machines. This crate has what both
+//! need, as Kafka's `CoordinatorRuntime` does: loading, batching, and waiting for replication. The
+//! coordinator of one partition is a [`Shard`]. Read `shard.rs` first.
+//!
+//! The crate is synchronous and deterministic. The runtime passes in the time, the metadata and a
+//! [`PartitionLog`], and sends or logs the [`Output`]s.
+//!
+//! # One offset commit
+//!
+//! 1. [`Shard::submit`] (`shard.rs`) passes the request to [`StateMachine::handle`] (`machine.rs`).
+//! 2. The state machine changes its state at once, writes a record to its [`Context`] (`context.rs`), and
+//!    returns [`Outcome::AfterCommit`].
+//! 3. `batches.rs` adds the record to a batch that many operations share. The response waits in `held.rs`.
+//! 4. The next [`Shard::poll`] appends that batch to the leader's log, through [`Append::to`] (`log.rs`).
+//! 5. The followers fetch it. A later poll finds the high watermark past the record, and releases the
+//!    response as [`Output::Respond`].
+//!
+//! # When something fails
+//!
+//! | Failure | The shard | Its waiting requests |
+//! |---|---|---|
+//! | The leadership ends | Drops its state. The next leader replays the log | NOT_COORDINATOR |
+//! | An append fails | Rolls back by loading the log again, after a backoff | NOT_COORDINATOR |
+//! | The high watermark stops | Keeps its state | COORDINATOR_NOT_AVAILABLE after the write timeout |
+//!
+//! In each case, the records of a failed request may still commit.
+//!
+//! Lines with [`seeded_bug!`](minikafka_model::seeded_bug) break a rule for a test, and can be skipped.
 
 mod batches;
 mod context;
+mod held;
 mod log;
 mod machine;
 mod seeded;

@@ -1,4 +1,8 @@
 //! A shard's access to its partition.
+//!
+//! The shard sees only the [`PartitionLog`] trait, which the broker and the simulator implement with the
+//! functions here. The replica can change its role between any two calls. Each [`Append`] therefore names the
+//! leadership and the offset that it was made for, and fails if either is no longer true.
 
 use bytes::Bytes;
 use minikafka_model::batch::{
@@ -89,6 +93,7 @@ pub struct LeaderLog {
     pub epoch: LeaderEpoch,
     /// This broker, and the epoch that it leads now.
     pub current_leader: (BrokerId, LeaderEpoch),
+    /// The records below this offset are committed.
     pub high_watermark: Offset,
     /// The log end offset.
     pub end: Offset,
@@ -101,11 +106,16 @@ pub struct LeaderLog {
 impl LeaderLog {
     /// Returns the state of a replica that leads. `max_message_bytes` is the topic's setting.
     pub fn of(replica: &Replica, max_message_bytes: usize) -> Option<LeaderLog> {
-        let (broker, epoch) = replica.leader().filter(|_| replica.leads())?;
+        if !replica.leads() {
+            return None;
+        }
+        let (broker, epoch) = replica.leader()?;
+
         // A leader that lost the end of its log refuses this query. Loading it would move commits back.
         if let EpochEndResult::Refused(_) = replica.end_of_epoch(None, epoch) {
             return None;
         }
+
         let bounds = replica.bounds()?;
         let segment_bytes = replica.log()?.config().segment_bytes as usize;
         Some(LeaderLog {
@@ -166,25 +176,30 @@ impl Append {
     /// The epoch or the log end has changed, or the replica rejects the batch.
     pub fn to(self, replica: &mut Replica, now: Now, out: &mut Vec<Effect>) -> Result<(), ShardError> {
         let log = LeaderLog::of(replica, usize::MAX).filter(|log| log.epoch == self.epoch);
-        if log.ok_or(ShardError::NotLeader)?.end != self.offset {
+        let log = log.ok_or(ShardError::NotLeader)?;
+        if log.end != self.offset {
             return Err(ShardError::LogChanged);
         }
         if replica.awaits_epoch_checkpoint() {
             return Err(ShardError::AwaitsCheckpoint(Box::new(self)));
         }
-        // The ticket and the deadline are unused, because the write does not wait.
+
+        // The shard watches the high watermark itself. The write does not wait in the replica, which leaves
+        // the ticket and the deadline unused.
         let acks = Acks::None;
         let ticket = Ticket(0);
         let deadline = now.mono;
         let produced = match self.content {
             Content::Records(batch) => {
-                let batch = Batch::<Received>::from_client(batch).and_then(|it| it.check(&RULES, now.wall));
+                let received = Batch::<Received>::from_client(batch);
+                let batch = received.and_then(|batch| batch.check(&RULES, now.wall));
                 replica.produce_as_coordinator(now, Produce { batch, acks, ticket, deadline }, out)
             }
             Content::Marker(marker, v2) => {
                 replica.write_marker(now, WriteMarker { marker, v2, acks, ticket, deadline }, out)?
             }
         };
+
         match produced {
             Produced::Done(_) | Produced::Waiting(_) => Ok(()),
             Produced::Refused(refusal) => Err(ShardError::Append(Box::new(refusal))),

@@ -1,4 +1,8 @@
-//! The interface between the runtime and a coordinator's logic.
+//! The interface between a shard and a coordinator's logic.
+//!
+//! For each load, the shard calls `replay` with every record of the log, and then `activate`. The other
+//! methods run until the leadership ends or a write fails. The shard then drops the state machine, which
+//! therefore never has to undo a change.
 
 use minikafka_model::batch::{BatchHeader, Record};
 use minikafka_model::{ErrorCode, Mono, Offset, Ticket};
@@ -52,7 +56,8 @@ pub trait StateMachine: Sized {
     /// Reacts to expired timers and new metadata. It is called often, and must be cheap if there are none.
     fn tick(&mut self, cx: &mut Context<'_, Self::Response, Self::Event>);
 
-    /// The approximate size of a response that can be far larger than its request, and otherwise zero.
+    /// The approximate size of a response that can be far larger than its request, and otherwise zero. The
+    /// shard limits the total size of the responses that wait for the high watermark.
     fn response_bytes(response: &Self::Response) -> usize;
 
     /// When the next timer expires.

@@ -1,4 +1,24 @@
-//! The lifecycle and the write path of one partition's coordinator.
+//! The lifecycle and the write path of one partition's coordinator, which is called a *shard*.
+//!
+//! ```text
+//! Inactive -- the replica leads --> Loading -- the log end --> Active
+//!                                    ^   | error                 | error
+//!                            backoff |   v                       |
+//!                                    Failed <--------------------+
+//! ```
+//!
+//! Every phase returns to `Inactive` when the leadership ends. The runtime submits requests, polls the shard,
+//! and takes its outputs after each call.
+//!
+//! The state machine runs ahead of the log. It has applied all of these records:
+//!
+//! ```text
+//!     high watermark   the replica's end        `log.end`
+//! committed | replicating | `delayed` | `batches` |
+//! ```
+//!
+//! A request can wait twice. It is *parked* until the state machine has a response, as a JoinGroup waits for
+//! the other members. That response may then be *held* until the records before it are committed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -13,6 +33,7 @@ use minikafka_model::{
 
 use crate::batches::{Unwritten, pack};
 use crate::context::{Context, Outcome};
+use crate::held::{Held, HeldResponses};
 use crate::log::{Append, LeaderLog, PartitionLog, ShardError};
 use crate::machine::StateMachine;
 use crate::seeded::SeededBug;
@@ -20,9 +41,6 @@ use crate::seeded::SeededBug;
 /// The delay before a failed shard loads again. It doubles until an append succeeds or the epoch changes.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
-
-/// The size of the held responses above which further ones fail at once.
-const MAX_HELD_BYTES: usize = 16 << 20;
 
 /// The settings of a shard.
 #[derive(Debug, Clone)]
@@ -50,18 +68,20 @@ pub enum Output<S: StateMachine, W> {
 }
 
 enum Phase<S: StateMachine> {
+    /// The local replica does not lead, or no poll has noticed yet that it does.
     Inactive,
-    Loading { loader: S::Loader, next: Offset, since: Mono },
+    /// Each poll replays a part of the log.
+    Loading {
+        loader: S::Loader,
+        /// The offset to read next.
+        next: Offset,
+        /// When the load began.
+        since: Mono,
+    },
+    /// The state machine serves requests.
     Active(S),
+    /// A load or a write has failed. The next load begins at `retry`, or with a new leadership.
     Failed { reason: String, retry: Mono },
-}
-
-/// A response that waits for the high watermark to reach `offset`.
-struct Held<R, W> {
-    offset: Offset,
-    deadline: Mono,
-    waiter: W,
-    response: R,
 }
 
 /// The coordinator of one partition. `W` identifies the receiver of a response.
@@ -70,18 +90,23 @@ pub struct Shard<S: StateMachine, W> {
     phase: Phase<S>,
     /// The log as last seen, except that `end` also counts the records in `batches` and `delayed`.
     log: LeaderLog,
+    /// The log end when the load began, up to which it replays.
     loaded_end: Offset,
     /// When the high watermark last advanced or was at the log end.
     progressed: Mono,
+    /// The records of the operations since the last flush.
     batches: Vec<Unwritten>,
     /// Batches that wait for the checkpoint of the next leader epoch.
     delayed: VecDeque<Append>,
+    /// The number of the next request.
     next_ticket: u64,
+    /// The requests for which the state machine has no response yet.
     parked: BTreeMap<Ticket, W>,
-    /// Ordered by both offset and deadline.
-    held: VecDeque<Held<S::Response, W>>,
-    held_bytes: usize,
+    /// The responses that wait for the high watermark.
+    held: HeldResponses<S::Response, W>,
+    /// How long the next failure delays the reload.
     backoff: Duration,
+    /// What the runtime has yet to take.
     outputs: Vec<Output<S, W>>,
 }
 
@@ -105,8 +130,7 @@ impl<S: StateMachine, W> Shard<S, W> {
             delayed: VecDeque::new(),
             next_ticket: 0,
             parked: BTreeMap::new(),
-            held: VecDeque::new(),
-            held_bytes: 0,
+            held: HeldResponses::new(),
             backoff: MIN_BACKOFF,
             outputs: Vec::new(),
         }
@@ -132,17 +156,22 @@ impl<S: StateMachine, W> Shard<S, W> {
     /// Runs an operation. Its records are appended by the next [`Shard::poll`].
     pub fn submit(&mut self, now: Now, image: &Image, waiter: W, request: S::Request) {
         if let Err(code) = self.machine() {
-            return self.outputs.push(Output::Respond(waiter, Err(code)));
+            self.respond(waiter, Err(code));
+            return;
         }
+
+        // Every request starts as a parked one, so that an immediate result takes the same path as a late
+        // one.
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
         self.parked.insert(ticket, waiter);
+
         let mut cx = self.context(now, image);
         if let Phase::Active(machine) = &mut self.phase {
             let result = machine.handle(ticket, request, &mut cx);
             cx.complete(ticket, result);
         }
-        if let Err(error) = self.finish(cx) {
+        if let Err(error) = self.finish_operation(cx) {
             self.fail(now.mono, error);
         }
     }
@@ -159,8 +188,10 @@ impl<S: StateMachine, W> Shard<S, W> {
         request: S::Request,
     ) {
         if self.delayed.iter().any(|append| append.content.is_transactional()) {
-            return self.outputs.push(Output::Respond(waiter, Err(ErrorCode::CoordinatorLoadInProgress)));
+            self.respond(waiter, Err(ErrorCode::CoordinatorLoadInProgress));
+            return;
         }
+
         self.submit(now, image, waiter, request);
         if let Err(error) = self.advance(now, image, log) {
             self.fail(now.mono, error);
@@ -170,30 +201,33 @@ impl<S: StateMachine, W> Shard<S, W> {
     /// Follows the replica's role, loads one step, runs timers, appends batches and releases responses. Call
     /// it at [`Shard::next_wake`], and when the role, the high watermark or the metadata changes.
     pub fn poll(&mut self, now: Now, image: &Image, log: &mut impl PartitionLog) {
-        let Some(leader) = log.leader() else { return self.resign() };
-        let reload = match self.phase {
+        let Some(leader) = log.leader() else {
+            self.resign();
+            return;
+        };
+
+        let is_new_leadership = leader.epoch != self.log.epoch;
+        if is_new_leadership {
+            self.backoff = MIN_BACKOFF;
+        }
+        let is_load_due = match self.phase {
             Phase::Inactive => true,
             Phase::Failed { retry, .. } => retry <= now.mono,
             Phase::Loading { .. } | Phase::Active(_) => false,
         };
-        if leader.epoch != self.log.epoch {
-            self.backoff = MIN_BACKOFF;
-        }
-        if reload || leader.epoch != self.log.epoch {
+        if is_load_due || is_new_leadership {
             self.resign();
-            self.log = leader;
-            self.loaded_end = leader.end;
-            seeded_bug!(self.config.seeded, LoadToHighWatermark => self.loaded_end = leader.high_watermark);
-            self.phase = Phase::Loading { loader: S::Loader::default(), next: Offset(0), since: now.mono };
+            self.begin_load(now.mono, leader);
         }
-        if let Err(error) = self.load(now, image, log).and_then(|()| self.advance(now, image, log)) {
+
+        if let Err(error) = self.load_step(now, image, log).and_then(|()| self.advance(now, image, log)) {
             self.fail(now.mono, error);
         }
     }
 
     /// Drops the state, and fails all waiting requests with NOT_COORDINATOR.
     pub fn resign(&mut self) {
-        if !matches!(self.phase, Phase::Inactive) {
+        if !self.is_inactive() {
             self.unload(Phase::Inactive, ShardError::NotLeader);
         }
     }
@@ -204,15 +238,18 @@ impl<S: StateMachine, W> Shard<S, W> {
             Phase::Inactive => None,
             Phase::Failed { retry, .. } => Some(*retry),
             Phase::Active(machine) if self.batches.is_empty() => {
-                self.held.front().map(|held| held.deadline).into_iter().chain([machine.next_wake()]).min()
+                let timer = machine.next_wake();
+                Some(self.held.next_deadline().map_or(timer, |deadline| deadline.min(timer)))
             }
+            // There is more to load, or a batch to append.
             Phase::Loading { .. } | Phase::Active(_) => Some(Mono(0)),
         }
     }
 
     /// The high watermark that the shard last saw, if it waits for a higher one.
     pub fn lagging_high_watermark(&self) -> Option<Offset> {
-        (self.machine().is_ok() && !self.is_committed(self.log.end)).then_some(self.log.high_watermark)
+        let is_waiting = self.machine().is_ok() && !self.is_committed(self.log.end);
+        if is_waiting { Some(self.log.high_watermark) } else { None }
     }
 
     /// Takes the outputs of the preceding calls.
@@ -238,10 +275,12 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
     }
 
+    /// Whether every record below `end` is committed.
     fn is_committed(&self, end: Offset) -> bool {
         end <= self.log.high_watermark
     }
 
+    /// How long the high watermark has stood still while records were waiting for it.
     fn stalled_for(&self, now: Mono) -> Duration {
         if self.is_committed(self.log.end) { Duration::ZERO } else { now.since(self.progressed) }
     }
@@ -269,48 +308,86 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
     }
 
-    /// Queues the records and responses of an operation.
-    fn finish(&mut self, mut cx: Context<'_, S::Response, S::Event>) -> Result<(), ShardError> {
+    fn respond(&mut self, waiter: W, result: Result<S::Response, ErrorCode>) {
+        self.outputs.push(Output::Respond(waiter, result));
+    }
+
+    /// Queues the records, events and responses of an operation.
+    fn finish_operation(&mut self, mut cx: Context<'_, S::Response, S::Event>) -> Result<(), ShardError> {
+        debug_assert!(self.machine().is_ok(), "only an active shard runs operations");
+        debug_assert_eq!(cx.first_offset, self.log.end, "records get the offsets that their operation saw");
         if let Some(error) = cx.failure.take() {
             return Err(error);
         }
+
+        // The idle time before a write is no stall.
         if self.is_committed(self.log.end) {
             self.progressed = cx.now.mono;
         }
+
         pack(&mut self.batches, &cx.records, cx.now.wall, self.log.max_batch_bytes);
-        self.log.end = cx.next_offset().plus(cx.transactional.as_ref().map_or(0, Unwritten::count));
+        let transactional_records = cx.transactional.as_ref().map_or(0, Unwritten::count);
+        self.log.end = cx.next_offset().plus(transactional_records);
         self.batches.extend(cx.transactional);
+
         self.outputs.extend(cx.events.into_iter().map(Output::Event));
-        let committed = self.is_committed(self.log.end);
-        seeded_bug!(cx.seeded, RespondBeforeCommit => let committed = true);
         for (ticket, result) in cx.responses {
-            let mut waiter = || self.parked.remove(&ticket).expect("a request is completed only once");
-            match result {
-                Ok(Outcome::Parked) => {}
-                Ok(Outcome::AfterCommit(response)) if !committed => {
-                    let bytes = S::response_bytes(&response);
-                    if bytes > 0 && self.held_bytes >= MAX_HELD_BYTES {
-                        self.outputs.push(Output::Respond(waiter(), Err(ErrorCode::CoordinatorNotAvailable)));
-                        continue;
-                    }
-                    let in_order = self.held.back().is_none_or(|last| last.offset <= self.log.end);
-                    assert!(in_order, "responses are released in the order of their offsets");
-                    self.held_bytes += bytes;
-                    let deadline = cx.now.mono.after(self.config.write_timeout);
-                    self.held.push_back(Held { offset: self.log.end, deadline, waiter: waiter(), response });
-                }
-                Ok(Outcome::Now(response) | Outcome::AfterCommit(response)) => {
-                    self.outputs.push(Output::Respond(waiter(), Ok(response)));
-                }
-                Err(code) => self.outputs.push(Output::Respond(waiter(), Err(code))),
-            }
+            self.complete(cx.now.mono, ticket, result);
         }
         Ok(())
     }
 
-    /// Replays the next batches, and activates the shard at the log end.
-    fn load(&mut self, now: Now, image: &Image, log: &mut impl PartitionLog) -> Result<(), ShardError> {
+    /// Sends or holds the result of a parked request, or leaves the request parked.
+    fn complete(&mut self, now: Mono, ticket: Ticket, result: Result<Outcome<S::Response>, ErrorCode>) {
+        // Even an operation that wrote nothing may have read what an earlier one has yet to commit.
+        let all_committed = self.is_committed(self.log.end);
+        seeded_bug!(self.config.seeded, RespondBeforeCommit => let all_committed = true);
+
+        let (result, must_wait) = match result {
+            Ok(Outcome::Parked) => return,
+            Ok(Outcome::AfterCommit(response)) => (Ok(response), !all_committed),
+            Ok(Outcome::Now(response)) => (Ok(response), false),
+            Err(code) => (Err(code), false),
+        };
+
+        let waiter = self.parked.remove(&ticket).expect("a request is completed only once");
+        match result {
+            Ok(response) if must_wait => self.hold(now, waiter, response),
+            result => self.respond(waiter, result),
+        }
+    }
+
+    /// Makes a response wait for all records written so far, or fails it if the held ones take too much
+    /// memory.
+    fn hold(&mut self, now: Mono, waiter: W, response: S::Response) {
+        let bytes = S::response_bytes(&response);
+        if self.held.has_space_for(bytes) {
+            let deadline = now.after(self.config.write_timeout);
+            self.held.push(Held { offset: self.log.end, deadline, bytes, waiter, response });
+        } else {
+            self.respond(waiter, Err(ErrorCode::CoordinatorNotAvailable));
+        }
+    }
+
+    /// Starts to replay the log up to its end. Stopping at the high watermark would lose writes:
+    ///
+    /// 1. Leader 1 acknowledges an offset commit, once follower 2 has it.
+    /// 2. Broker 1 dies before broker 2 has learnt the new high watermark.
+    /// 3. Broker 2 leads, and the acknowledged record is above its high watermark.
+    fn begin_load(&mut self, now: Mono, leader: LeaderLog) {
+        debug_assert!(self.batches.is_empty() && self.delayed.is_empty(), "no write outlives its state");
+        debug_assert_eq!(self.parked.len() + self.held.len(), 0, "no request waits across a load");
+
+        self.log = leader;
+        self.loaded_end = leader.end;
+        seeded_bug!(self.config.seeded, LoadToHighWatermark => self.loaded_end = leader.high_watermark);
+        self.phase = Phase::Loading { loader: S::Loader::default(), next: Offset(0), since: now };
+    }
+
+    /// If the shard is loading, replays the next batches, and activates it at the log end.
+    fn load_step(&mut self, now: Now, image: &Image, log: &mut impl PartitionLog) -> Result<(), ShardError> {
         let Phase::Loading { loader, next, since } = &mut self.phase else { return Ok(()) };
+
         let batches = log.read(*next)?;
         let exhausted = batches.is_empty();
         for batch in split_batches(batches) {
@@ -329,51 +406,90 @@ impl<S: StateMachine, W> Shard<S, W> {
         if !exhausted && *next < self.loaded_end {
             return Ok(());
         }
+
         self.outputs.push(Output::Loaded(now.mono.since(*since)));
         let loader = mem::take(loader);
-        self.progressed = now.mono;
-        self.config.seed = self.config.seed.wrapping_add(1);
-        let mut cx = self.context(now, image);
-        self.phase = Phase::Active(S::activate(loader, &self.config.machine, self.config.seed, &mut cx));
-        self.finish(cx)
+        self.activate(now, image, loader)
     }
 
+    fn activate(&mut self, now: Now, image: &Image, loader: S::Loader) -> Result<(), ShardError> {
+        self.progressed = now.mono;
+        // With the same seed, the state machine would generate the ids of its previous load again.
+        self.config.seed = self.config.seed.wrapping_add(1);
+
+        let mut cx = self.context(now, image);
+        self.phase = Phase::Active(S::activate(loader, &self.config.machine, self.config.seed, &mut cx));
+        self.finish_operation(cx)
+    }
+
+    /// If the shard is active, runs its timers, appends its batches and releases the responses that are due.
     fn advance(&mut self, now: Now, image: &Image, log: &mut impl PartitionLog) -> Result<(), ShardError> {
         let mut cx = self.context(now, image);
         let Phase::Active(machine) = &mut self.phase else { return Ok(()) };
         machine.tick(&mut cx);
-        self.finish(cx)?;
+        self.finish_operation(cx)?;
+
         self.flush(log)?;
+        self.follow_log(now.mono, log)?;
+        self.release_responses(now.mono);
+        Ok(())
+    }
+
+    /// After a flush, checks that the log is still the one that the state describes, and adopts its high
+    /// watermark and its limits.
+    fn follow_log(&mut self, now: Mono, log: &impl PartitionLog) -> Result<(), ShardError> {
+        debug_assert!(self.batches.is_empty(), "after a flush, every record is appended or delayed");
+
         // A high watermark from a later leadership says nothing about the records of this one.
-        let leader = log.leader().filter(|it| it.epoch == self.log.epoch).ok_or(ShardError::NotLeader)?;
-        if leader.end != self.delayed.front().map_or(self.log.end, |append| append.offset) {
+        let leader = log.leader().filter(|leader| leader.epoch == self.log.epoch);
+        let leader = leader.ok_or(ShardError::NotLeader)?;
+        let appended_end = self.delayed.front().map_or(self.log.end, |append| append.offset);
+        if leader.end != appended_end {
             return Err(ShardError::LogChanged);
         }
+
         if let Phase::Active(machine) = &mut self.phase
             && leader.high_watermark > self.log.high_watermark
         {
             machine.committed(leader.high_watermark);
-            self.progressed = now.mono;
+            self.progressed = now;
         }
         self.log = LeaderLog { end: self.log.end, ..leader };
-        while let Some(held) = self.held.pop_front_if(|held| held.offset <= leader.high_watermark) {
-            self.held_bytes -= S::response_bytes(&held.response);
-            self.outputs.push(Output::Respond(held.waiter, Ok(held.response)));
-        }
-        while let Some(held) = self.held.pop_front_if(|held| held.deadline <= now.mono) {
-            self.held_bytes -= S::response_bytes(&held.response);
-            self.outputs.push(Output::Respond(held.waiter, Err(ErrorCode::CoordinatorNotAvailable)));
-        }
         Ok(())
     }
 
-    fn flush(&mut self, log: &mut impl PartitionLog) -> Result<(), ShardError> {
-        let mut unwritten: i64 = self.batches.iter().map(Unwritten::count).sum();
-        for batch in self.batches.drain(..) {
-            let offset = self.log.end.plus(-unwritten);
-            unwritten -= batch.count();
-            self.delayed.push_back(Append { epoch: self.log.epoch, offset, content: batch.finish()? });
+    /// Sends the held responses whose records are committed, and fails those that have timed out. A timeout
+    /// rolls nothing back, because the records may still commit.
+    fn release_responses(&mut self, now: Mono) {
+        while let Some(held) = self.held.pop_committed(self.log.high_watermark) {
+            self.respond(held.waiter, Ok(held.response));
         }
+        while let Some(held) = self.held.pop_expired(now) {
+            self.respond(held.waiter, Err(ErrorCode::CoordinatorNotAvailable));
+        }
+
+        debug_assert!(
+            self.held.len() == 0 || !self.is_committed(self.log.end),
+            "a response is held only while a record is uncommitted"
+        );
+    }
+
+    /// Appends the batches in order. While the replica checkpoints a leader epoch, they stay in `delayed` for
+    /// the next flush.
+    fn flush(&mut self, log: &mut impl PartitionLog) -> Result<(), ShardError> {
+        // `log.end` already counts these records.
+        let unwritten: i64 = self.batches.iter().map(Unwritten::count).sum();
+        let mut offset = self.log.end.plus(-unwritten);
+        for batch in self.batches.drain(..) {
+            debug_assert!(
+                self.delayed.back().is_none_or(|last| last.epoch == self.log.epoch && last.offset < offset),
+                "batches are appended in offset order, in the leadership that wrote them"
+            );
+            let next_offset = offset.plus(batch.count());
+            self.delayed.push_back(Append { epoch: self.log.epoch, offset, content: batch.finish()? });
+            offset = next_offset;
+        }
+
         while let Some(append) = self.delayed.pop_front() {
             match log.append(append) {
                 Ok(()) => self.backoff = MIN_BACKOFF,
@@ -387,18 +503,22 @@ impl<S: StateMachine, W> Shard<S, W> {
         Ok(())
     }
 
+    /// Rolls back. The state may have changes that the log lacks, so it is dropped, and loaded after a
+    /// backoff.
     fn fail(&mut self, now: Mono, error: ShardError) {
         self.unload(Phase::Failed { reason: error.to_string(), retry: now.after(self.backoff) }, error);
         self.backoff = MAX_BACKOFF.min(self.backoff * 2);
     }
 
+    /// Drops the state and its unwritten records. The waiting requests fail with NOT_COORDINATOR, which makes
+    /// their clients look up the coordinator and retry.
     fn unload(&mut self, next: Phase<S>, error: ShardError) {
         self.phase = next;
         self.batches.clear();
         self.delayed.clear();
-        self.held_bytes = 0;
-        let held = self.held.drain(..).map(|held| held.waiter);
-        for waiter in held.chain(mem::take(&mut self.parked).into_values()) {
+
+        let parked = mem::take(&mut self.parked).into_values();
+        for waiter in self.held.drain_waiters().chain(parked) {
             self.outputs.push(Output::Respond(waiter, Err(ErrorCode::NotCoordinator)));
         }
         self.outputs.push(Output::Unloaded(error));
