@@ -1,4 +1,15 @@
 //! One transactional id in memory: stores its transitions, holds early requests and runs its timers.
+//!
+//! `transition.rs` decides what a request does to the transaction. The entry carries that out over time:
+//!
+//! ```text
+//! EndTxn arrives             The prepare record is written.
+//! That record is committed   The outcome is final, so the markers are sent. The producer gets its response.
+//! A partition is added       It belongs to the next transaction, so the request is held.
+//! The last marker is in      The complete record is written, and the held requests run.
+//! ```
+//!
+//! To *hold* a request is to let it wait here, where Kafka would fail it with CONCURRENT_TRANSACTIONS.
 
 use std::mem;
 use std::sync::Arc;
@@ -27,6 +38,7 @@ pub(crate) struct Call {
 
 pub(crate) struct Entry {
     pub(crate) id: Arc<str>,
+    /// The latest state, which may be uncommitted.
     pub(crate) transaction: Transaction,
     /// The high watermark at which this state is committed.
     written: Offset,
@@ -34,26 +46,30 @@ pub(crate) struct Entry {
     deadline: Mono,
     /// Present from the commit of the prepare record until the transaction is complete.
     markers: Option<Markers>,
-    /// In arrival order.
+    /// The requests that wait for the prepared transaction to complete, in arrival order.
     held: Vec<Call>,
 }
 
 impl Entry {
-    /// Wraps a state that is in the log. Its timer continues from the stored wall-clock time.
+    /// Wraps a state that is in the log. Its timer continues from the stored wall-clock time, so that a
+    /// failover does not start a timeout again.
     pub(crate) fn new(
         cx: &TransactionContext,
         config: &TransactionConfig,
         id: Arc<str>,
         transaction: Transaction,
     ) -> Entry {
-        let since =
-            transaction.started.filter(|_| transaction.state.is_open()).unwrap_or(transaction.updated);
-        let remaining =
-            lifetime(config, &transaction).saturating_sub(millis(cx.now.wall.0.saturating_sub(since.0)));
-        let deadline = cx.now.mono.after(remaining);
+        let since = match transaction.started {
+            Some(started) if transaction.state.is_open() => started,
+            _ => transaction.updated,
+        };
+        let elapsed = millis(cx.now.wall.0.saturating_sub(since.0));
+        let deadline = cx.now.mono.after(lifetime(config, &transaction).saturating_sub(elapsed));
+
         Entry { id, transaction, written: cx.next_offset(), deadline, markers: None, held: Vec::new() }
     }
 
+    /// Runs a request and stores what it has changed, or holds it until the prepared transaction completes.
     pub(crate) fn handle(
         &mut self,
         cx: &mut TransactionContext,
@@ -75,10 +91,43 @@ impl Entry {
                 return Ok(Outcome::Now(Response::Codes(Vec::new())));
             }
         };
-        let response = match step.unwrap_or_else(|code| Step::Read(Response::Failed(code))) {
+        debug_assert!(
+            !before.is_prepared() || self.transaction.state == before,
+            "only its markers take a transaction out of a prepare state"
+        );
+
+        // An error rests on the latest state too, so it waits for that to commit as any other response does.
+        let step = step.unwrap_or_else(|code| Step::Read(Response::Failed(code)));
+        let reply = match self.store_step(cx, config, before, step) {
+            // Only this id's record matters. The uncommitted records of other ids need not delay the
+            // response.
+            Some(response) if self.is_committed(cx) => Ok(Outcome::Now(response)),
+            Some(response) => Ok(Outcome::AfterCommit(response)),
+            None => self.hold(call),
+        };
+        self.assert_invariants();
+        reply
+    }
+
+    /// Writes the record of a step from the state `before`. Returns the response, unless the request must
+    /// wait.
+    fn store_step(
+        &mut self,
+        cx: &mut TransactionContext,
+        config: &TransactionConfig,
+        before: TransactionState,
+        step: Step,
+    ) -> Option<Response> {
+        debug_assert!(
+            self.transaction.state == before || matches!(step, Step::Changed(_) | Step::Ended(..)),
+            "every change of state is stored"
+        );
+
+        match step {
             Step::Read(response) => Some(response),
             Step::Changed(response) => {
                 self.store(cx);
+                // The timeout counts from the first partition. Adding another does not extend it.
                 if before != TransactionState::Ongoing {
                     self.deadline = cx.now.mono.after(lifetime(config, &self.transaction));
                 }
@@ -89,64 +138,84 @@ impl Entry {
                 response
             }
             Step::Wait => None,
-        };
-        match response {
-            Some(response) if self.written <= cx.high_watermark => Ok(Outcome::Now(response)),
-            Some(response) => Ok(Outcome::AfterCommit(response)),
-            None if self.held.len() == MAX_HELD => Err(ErrorCode::ConcurrentTransactions),
-            None => {
-                self.held.push(call);
-                Ok(Outcome::Parked)
-            }
         }
     }
 
-    /// Reacts to the time, the high watermark and the metadata.
+    fn hold(&mut self, call: Call) -> Reply {
+        if self.held.len() == MAX_HELD {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
+        self.held.push(call);
+        Ok(Outcome::Parked)
+    }
+
+    /// Aborts a transaction that has timed out, sends the markers that are due, and fails the requests that
+    /// have been held for too long.
     pub(crate) fn tick(&mut self, cx: &mut TransactionContext, config: &TransactionConfig) {
         let now = cx.now.mono;
         if self.transaction.state == TransactionState::Ongoing && self.deadline <= now {
             self.transaction.time_out(config);
             self.store_outcome(cx, EndCause::TimedOut);
         }
-        if self.transaction.state.is_prepared() && self.written <= cx.high_watermark {
+
+        // Until the prepare record is committed, a failover can lose it. The next coordinator could then
+        // abort a transaction for which some partitions already have a commit marker.
+        if self.transaction.state.is_prepared() && self.is_committed(cx) {
             let markers = self.markers.get_or_insert_with(|| Markers::new(self.written, now));
             markers.send(cx, &self.id, &mut self.transaction, config.marker_timeout);
             self.complete_if_marked(cx, config);
         }
+
         for call in self.held.extract_if(.., |call| call.deadline <= now) {
             cx.complete(call.ticket, Err(ErrorCode::ConcurrentTransactions));
         }
+        self.assert_invariants();
     }
 
+    /// Whether the id has been idle for `transactional.id.expiration.ms`, and may be deleted.
     pub(crate) fn is_expired(&self, now: Mono) -> bool {
         !self.transaction.state.is_open() && self.deadline <= now
     }
 
-    /// When the entry needs a tick.
-    pub(crate) fn wake(&self) -> Option<Mono> {
+    /// When the entry needs a tick, or `None` if it waits only for the high watermark.
+    pub(crate) fn next_wake(&self) -> Option<Mono> {
         if !self.transaction.state.is_prepared() {
             return Some(self.deadline);
         }
-        self.markers.iter().map(|it| it.wake).chain(self.held.first().map(|it| it.deadline)).min()
+
+        // A prepared transaction neither times out nor expires.
+        let marker_retry = self.markers.as_ref().map(|markers| markers.wake);
+        let hold_timeout = self.held.first().map(|call| call.deadline);
+        marker_retry.into_iter().chain(hold_timeout).min()
     }
 
-    /// The high watermark at which the entry needs a tick.
-    pub(crate) fn awaited(&self) -> Option<Offset> {
-        (self.transaction.state.is_prepared() && self.markers.is_none()).then_some(self.written)
+    /// The high watermark that commits the prepare record, if the markers still wait for that.
+    pub(crate) fn awaited_high_watermark(&self) -> Option<Offset> {
+        if self.transaction.state.is_prepared() && !self.is_marking() { Some(self.written) } else { None }
     }
 
+    /// Whether markers are being sent.
     pub(crate) fn is_marking(&self) -> bool {
         self.markers.is_some()
     }
 
+    /// Whether the latest record of this id is below the high watermark.
+    fn is_committed(&self, cx: &TransactionContext) -> bool {
+        self.written <= cx.high_watermark
+    }
+
+    /// Completes the transaction if no partition still lacks its marker, and runs the held requests.
     fn complete_if_marked(&mut self, cx: &mut TransactionContext, config: &TransactionConfig) {
         if !self.transaction.partitions.is_empty() {
             return;
         }
+
         self.markers = None;
         self.transaction.complete();
         self.store(cx);
         self.deadline = cx.now.mono.after(config.id_expiration);
+
+        // One of them may end the next transaction, in which case a request can be held again.
         for call in mem::take(&mut self.held) {
             let ticket = call.ticket;
             let reply = self.handle(cx, config, call);
@@ -154,15 +223,27 @@ impl Entry {
         }
     }
 
+    /// Writes the prepare record, and reports why the transaction ended.
     fn store_outcome(&mut self, cx: &mut TransactionContext, cause: EndCause) {
+        debug_assert!(self.transaction.state.is_prepared(), "a transaction ends through a prepare state");
         self.store(cx);
         cx.emit(TransactionEvent::Ended(Arc::clone(&self.id), cause));
     }
 
     fn store(&mut self, cx: &mut TransactionContext) {
+        debug_assert!(!self.is_marking(), "the prepare record stays the id's last while markers are sent");
+
         self.transaction.updated = cx.now.wall;
         record::write(cx, &self.id, Some(&self.transaction));
         self.written = cx.next_offset();
+    }
+
+    /// Only the completion of a prepared transaction stops its markers and runs its held requests. In any
+    /// other state, they would be left behind.
+    fn assert_invariants(&self) {
+        let is_prepared = self.transaction.state.is_prepared();
+        debug_assert!(is_prepared || !self.is_marking(), "only a prepared transaction sends markers");
+        debug_assert!(is_prepared || self.held.is_empty(), "requests wait only for a prepared transaction");
     }
 }
 
@@ -171,6 +252,28 @@ fn lifetime(config: &TransactionConfig, transaction: &Transaction) -> Duration {
     if transaction.state.is_open() { millis(transaction.timeout_ms.into()) } else { config.id_expiration }
 }
 
+/// A negative count, as after the wall clock was set back, gives zero.
 fn millis(count: i64) -> Duration {
     Duration::from_millis(count.try_into().unwrap_or(0))
+}
+
+#[cfg(test)]
+#[cfg(debug_assertions)]
+mod tests {
+    use super::*;
+    use crate::state::Producer;
+
+    #[test]
+    #[should_panic(expected = "only a prepared transaction sends markers")]
+    fn markers_without_an_outcome_are_noticed() {
+        let entry = Entry {
+            id: "id".into(),
+            transaction: Transaction::new(Producer::new(1, 0), 1000, None),
+            written: Offset(1),
+            deadline: Mono(0),
+            markers: Some(Markers::new(Offset(1), Mono(0))),
+            held: Vec::new(),
+        };
+        entry.assert_invariants();
+    }
 }

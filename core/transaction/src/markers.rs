@@ -1,10 +1,18 @@
 //! Sends the markers of one transaction until every partition has one.
+//!
+//! The entry of a transactional id starts this once its prepare record is committed. To send is to emit an
+//! event: the runtime takes the marker to the partition's leader, and reports the result. A partition leaves
+//! `Transaction::partitions` when it needs no more attempts.
+//!
+//! The attempts have no limit, because `read_committed` consumers cannot pass a transaction without its
+//! marker. They are not stored, so a new coordinator sends every marker again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_coordinator::SeededBug;
+use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::batch::Marker;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, seeded_bug};
 
@@ -18,17 +26,49 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// The attempt whose failure is reported.
 const REPORTED_ATTEMPT: u32 = 10;
 
+/// Where a marker is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Target {
+    at: TopicPartition,
+    leader: BrokerId,
+    leader_epoch: LeaderEpoch,
+}
+
+/// The attempts to write the marker of one partition.
 #[derive(Debug, Default)]
 struct Delivery {
-    target: Option<(TopicPartition, BrokerId, LeaderEpoch)>,
+    /// Where the latest attempt went.
+    target: Option<Target>,
+    /// How many have gone there. This is also the number of the latest.
     attempts: u32,
+    /// When the next is due: after a timeout while one is in flight, and after a backoff once it has failed.
     retry: Mono,
+}
+
+impl Delivery {
+    /// A new leader gets its marker at once, without waiting for the attempt at the old one.
+    fn is_due(&self, now: Mono, target: Target) -> bool {
+        self.target != Some(target) || self.retry <= now
+    }
+
+    fn begin_attempt(&mut self, target: Target, retry: Mono) {
+        self.attempts = if self.target == Some(target) { self.attempts.saturating_add(1) } else { 1 };
+        self.target = Some(target);
+        self.retry = retry;
+    }
+
+    fn is_latest_attempt(&self, write: &MarkerWrite) -> bool {
+        let target = Target { at: write.at, leader: write.leader, leader_epoch: write.leader_epoch };
+        self.target == Some(target) && self.attempts == write.attempt
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Markers {
-    /// Identifies this transaction in results (KAFKA-16352).
+    /// The end of the prepare record, and when the sending began. Each result repeats both, which exposes a
+    /// late one from an earlier transaction or an earlier load of the coordinator (KAFKA-16352).
     round: (Offset, Mono),
+    /// The partitions that have been sent a marker, and have not confirmed it.
     deliveries: BTreeMap<NamedPartition, Delivery>,
     /// No retry is due before this time.
     pub(crate) wake: Mono,
@@ -47,6 +87,8 @@ impl Markers {
         transaction: &mut Transaction,
         timeout: Duration,
     ) {
+        debug_assert!(transaction.state.is_prepared(), "a marker carries the outcome of a prepare record");
+
         let now = cx.now.mono;
         let image = cx.image;
         let v2 = transaction.v2;
@@ -56,16 +98,18 @@ impl Markers {
             commit: transaction.state == TransactionState::PrepareCommit,
             coordinator_epoch: cx.epoch.0,
         };
+
         self.wake = now.after(timeout);
-        transaction.partitions.retain(|named @ (topic, partition)| {
-            let at = image.topic_id(topic).map(|topic| TopicPartition { topic, partition: *partition });
-            let Some((at, state)) = at.and_then(|at| Some((at, image.partition(at)?))) else { return false };
+        transaction.partitions.retain(|named @ (topic, _)| {
+            // The partition existed when it joined the transaction, so its topic has been deleted.
+            let Some((at, state)) = resolve(image, named) else { return false };
+            // An election changes the metadata, after which this runs again.
             let Some(leader) = state.leader else { return true };
+
+            let target = Target { at, leader, leader_epoch: state.leader_epoch };
             let delivery = self.deliveries.entry(named.clone()).or_default();
-            let target = Some((at, leader, state.leader_epoch));
-            if delivery.target != target || delivery.retry <= now {
-                let attempt = if delivery.target == target { delivery.attempts.saturating_add(1) } else { 1 };
-                *delivery = Delivery { target, attempts: attempt, retry: now.after(timeout) };
+            if delivery.is_due(now, target) {
+                delivery.begin_attempt(target, now.after(timeout));
                 cx.emit(TransactionEvent::WriteMarker(MarkerWrite {
                     transactional_id: Arc::clone(id),
                     topic: Arc::clone(topic),
@@ -75,7 +119,7 @@ impl Markers {
                     marker,
                     v2,
                     round: self.round,
-                    attempt,
+                    attempt: delivery.attempts,
                 }));
                 seeded_bug!(cx.seeded, AbortRemainingPartitions => marker.commit = false);
             }
@@ -95,18 +139,18 @@ impl Markers {
     ) {
         let partition = write.partition();
         let Some(delivery) = self.deliveries.get_mut(&partition) else { return };
-        if (write.marker.coordinator_epoch, write.round, write.attempt)
-            != (cx.epoch.0, self.round, delivery.attempts)
-            || delivery.target != Some((write.at, write.leader, write.leader_epoch))
-        {
+        let is_this_round = write.marker.coordinator_epoch == cx.epoch.0 && write.round == self.round;
+        if !is_this_round || !delivery.is_latest_attempt(write) {
             return;
         }
+
         // A partition that has seen a later producer epoch will never accept this marker (KAFKA-19999).
         if matches!(code, ErrorCode::None | ErrorCode::InvalidProducerEpoch) {
             self.deliveries.remove(&partition);
             transaction.partitions.remove(&partition);
             return;
         }
+
         let backoff = MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(write.attempt - 1));
         delivery.retry = cx.now.mono.after(backoff.min(MAX_BACKOFF));
         self.wake = self.wake.min(delivery.retry);
@@ -114,4 +158,11 @@ impl Markers {
             cx.emit(TransactionEvent::MarkerDelayed(write.clone(), code));
         }
     }
+}
+
+/// Finds a partition in the metadata by the name of its topic.
+fn resolve<'a>(image: &'a Image, named: &NamedPartition) -> Option<(TopicPartition, &'a PartitionState)> {
+    let (topic, partition) = named;
+    let at = TopicPartition { topic: image.topic_id(topic)?, partition: *partition };
+    Some((at, image.partition(at)?))
 }

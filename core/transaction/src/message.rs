@@ -29,6 +29,7 @@ pub struct TransactionConfig {
 }
 
 impl TransactionConfig {
+    /// While the broker has no id to give, this fails with an error that clients retry.
     pub(crate) fn new_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         (self.producer_ids)().ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
@@ -157,6 +158,7 @@ pub struct MarkerWrite {
     pub transactional_id: Arc<str>,
     /// The name of the partition's topic.
     pub topic: Arc<str>,
+    /// The partition that gets the marker.
     pub at: TopicPartition,
     /// The receiver.
     pub leader: BrokerId,
@@ -167,6 +169,7 @@ pub struct MarkerWrite {
     pub v2: bool,
     /// The end of the prepare record, and when this load of the coordinator began to send its markers.
     pub(crate) round: (Offset, Mono),
+    /// Counts the attempts at this leader and leader epoch, from 1.
     pub(crate) attempt: u32,
 }
 
@@ -176,6 +179,7 @@ impl MarkerWrite {
         Request { transactional_id: Arc::clone(&self.transactional_id), body: Body::MarkerResult(self, code) }
     }
 
+    /// The partition as the transaction lists it: by topic name.
     pub(crate) fn partition(&self) -> (Arc<str>, PartitionIndex) {
         (Arc::clone(&self.topic), self.at.partition)
     }

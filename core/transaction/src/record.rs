@@ -1,4 +1,7 @@
 //! Encodes and decodes the records of `__transaction_state`.
+//!
+//! The key is a transactional id, and the value its entire state, so compaction need keep only the last
+//! record. An absent time, producer id or epoch is stored as -1.
 
 use std::sync::Arc;
 
@@ -10,7 +13,9 @@ use minikafka_wire::{WireError, embedded};
 use crate::message::TransactionContext;
 use crate::state::{Producer, Transaction, TransactionState};
 
+/// The first two bytes of a key.
 const KEY_TYPE: i16 = 0;
+/// The value version that is written. It is the only flexible one.
 const VERSION: i16 = 1;
 
 /// A record of `__transaction_state` that cannot be read.
@@ -28,7 +33,7 @@ pub enum ReplayError {
     UnknownState(i8),
 }
 
-/// Writes the state of an id, or its tombstone.
+/// Writes the state of an id, or its tombstone. If that cannot be encoded, the shard rolls back.
 pub(crate) fn write(cx: &mut TransactionContext, id: &str, transaction: Option<&Transaction>) {
     let key = embedded::encode(&TransactionKey { transactional_id: id.to_owned() }, KEY_TYPE, false);
     match (key, transaction.map(encode).transpose()) {
@@ -37,19 +42,20 @@ pub(crate) fn write(cx: &mut TransactionContext, id: &str, transaction: Option<&
     }
 }
 
-fn encode(it: &Transaction) -> Result<Bytes, WireError> {
+fn encode(transaction: &Transaction) -> Result<Bytes, WireError> {
+    let is_empty = transaction.state == TransactionState::Empty;
     let value = TransactionValue {
-        producer_id: it.producer.id.0,
-        producer_epoch: it.producer.epoch.0,
-        timeout_ms: it.timeout_ms,
-        status: it.state as i8,
-        partitions: (it.state != TransactionState::Empty).then(|| it.topics()),
-        last_update_timestamp_ms: it.updated.0,
-        start_timestamp_ms: it.started.map_or(-1, |time| time.0),
-        previous_producer_id: it.previous.map_or(-1, |previous| previous.id.0),
-        last_producer_epoch: it.previous.map_or(-1, |previous| previous.epoch.0),
-        next_producer_id: it.next_id.map_or(-1, |id| id.0),
-        client_transaction_version: if it.v2 { 2 } else { 0 },
+        producer_id: transaction.producer.id.0,
+        producer_epoch: transaction.producer.epoch.0,
+        timeout_ms: transaction.timeout_ms,
+        status: transaction.state as i8,
+        partitions: if is_empty { None } else { Some(transaction.topics()) },
+        last_update_timestamp_ms: transaction.updated.0,
+        start_timestamp_ms: transaction.started.map_or(-1, |time| time.0),
+        previous_producer_id: transaction.previous.map_or(-1, |previous| previous.id.0),
+        last_producer_epoch: transaction.previous.map_or(-1, |previous| previous.epoch.0),
+        next_producer_id: transaction.next_id.map_or(-1, |id| id.0),
+        client_transaction_version: if transaction.v2 { 2 } else { 0 },
     };
     embedded::encode(&value, VERSION, true)
 }
@@ -62,26 +68,29 @@ pub(crate) fn decode_key(key: &Bytes) -> Result<Option<Arc<str>>, ReplayError> {
     Ok(Some(embedded::decode::<TransactionKey>(key, false)?.transactional_id.into()))
 }
 
+/// An unknown version or state fails the load: skipping the record would leave the id in an outdated state.
 pub(crate) fn decode_value(value: &Bytes) -> Result<Transaction, ReplayError> {
-    let it: TransactionValue = match embedded::version(value)? {
+    let stored: TransactionValue = match embedded::version(value)? {
         version @ 0..=VERSION => embedded::decode(value, version == VERSION)?,
         version => return Err(ReplayError::UnknownVersion(version)),
     };
-    let state = TransactionState::ALL.into_iter().find(|state| *state as i8 == it.status);
-    let partitions = it.partitions.into_iter().flatten().flat_map(|topic| {
+
+    let state = TransactionState::ALL.into_iter().find(|state| *state as i8 == stored.status);
+    let partitions = stored.partitions.into_iter().flatten().flat_map(|topic| {
         let name = Arc::from(topic.topic);
         topic.partitions.into_iter().map(move |index| (Arc::clone(&name), PartitionIndex(index)))
     });
+    let previous = Producer::new(stored.previous_producer_id, stored.last_producer_epoch);
+
     Ok(Transaction {
-        producer: Producer::new(it.producer_id, it.producer_epoch),
-        state: state.ok_or(ReplayError::UnknownState(it.status))?,
-        timeout_ms: it.timeout_ms,
-        started: (it.start_timestamp_ms >= 0).then_some(WallMs(it.start_timestamp_ms)),
+        producer: Producer::new(stored.producer_id, stored.producer_epoch),
+        state: state.ok_or(ReplayError::UnknownState(stored.status))?,
+        timeout_ms: stored.timeout_ms,
+        started: (stored.start_timestamp_ms >= 0).then_some(WallMs(stored.start_timestamp_ms)),
         partitions: partitions.collect(),
-        updated: WallMs(it.last_update_timestamp_ms),
-        previous: (it.last_producer_epoch >= 0)
-            .then_some(Producer::new(it.previous_producer_id, it.last_producer_epoch)),
-        next_id: (it.next_producer_id >= 0).then_some(ProducerId(it.next_producer_id)),
-        v2: it.client_transaction_version >= 2,
+        updated: WallMs(stored.last_update_timestamp_ms),
+        previous: (stored.last_producer_epoch >= 0).then_some(previous),
+        next_id: (stored.next_producer_id >= 0).then_some(ProducerId(stored.next_producer_id)),
+        v2: stored.client_transaction_version >= 2,
     })
 }

@@ -1,10 +1,11 @@
-//! The stored state of a transactional id.
+//! The stored state of a transactional id. `transition.rs` changes it, and `record.rs` encodes it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_model::{PartitionIndex, ProducerEpoch, ProducerId, WallMs};
 use minikafka_wire::describe_transactions::TransactionTopic;
+use strum::VariantArray;
 
 /// A producer id and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +23,7 @@ impl Producer {
 }
 
 /// The phase of the latest transaction. The discriminants are stored in the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum TransactionState {
     /// The producer has not started a transaction.
     Empty = 0,
@@ -40,14 +41,7 @@ pub enum TransactionState {
 
 impl TransactionState {
     /// All states, in the order of their discriminants.
-    pub const ALL: [Self; 6] = [
-        Self::Empty,
-        Self::Ongoing,
-        Self::PrepareCommit,
-        Self::PrepareAbort,
-        Self::CompleteCommit,
-        Self::CompleteAbort,
-    ];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 
     /// Kafka's name of the state.
     pub const fn name(self) -> &'static str {
@@ -81,7 +75,7 @@ impl TransactionState {
     }
 }
 
-/// The log names topics, as Kafka's does.
+/// A topic name and a partition. As in Kafka, the transaction log has no topic ids.
 pub(crate) type NamedPartition = (Arc<str>, PartitionIndex);
 
 /// A transactional id's producer and latest transaction.
@@ -97,12 +91,14 @@ pub struct Transaction {
     pub started: Option<WallMs>,
     /// The partitions that have no marker yet, by topic name.
     pub partitions: BTreeSet<NamedPartition>,
+    /// When the state was last stored. An idle id expires counting from then.
     pub(crate) updated: WallMs,
     /// What the same client had before the last epoch change. It identifies a retry.
     pub(crate) previous: Option<Producer>,
     /// Replaces a producer id without epochs left, once the markers are written.
     pub(crate) next_id: Option<ProducerId>,
-    /// Whether the transaction ends with an epoch change.
+    /// Whether the transaction ends with an epoch change: under KIP-890, or because the coordinator aborts
+    /// it.
     pub(crate) v2: bool,
 }
 

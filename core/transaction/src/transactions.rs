@@ -1,6 +1,9 @@
 //! The transactional ids of one partition of the transaction topic.
+//!
+//! This is the state machine that a coordinator shard runs. It rebuilds the ids from the log, creates and
+//! expires them, and passes each request and timer to the id's [`Entry`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_coordinator::{Outcome, SeededBug, StateMachine};
@@ -12,46 +15,19 @@ use minikafka_model::{ErrorCode, MetadataOffset, Mono, Offset, Ticket, seeded_bu
 use crate::entry::{Call, Entry, Reply};
 use crate::message::{Body, Request, Response, TransactionConfig, TransactionContext, TransactionEvent};
 use crate::record::{self, ReplayError};
+use crate::schedule::Schedule;
 use crate::state::{Producer, Transaction, TransactionState};
-
-/// The timers that one tick handles before other work may run.
-const TIMER_STEP: usize = 256;
 
 /// The transactional ids of one partition of `__transaction_state`.
 pub struct Transactions {
     config: TransactionConfig,
     entries: BTreeMap<Arc<str>, Entry>,
+    /// What the entries wait for. An entry is taken out while it changes, because its state gives the keys.
     schedule: Schedule,
+    /// The high watermark that the shard last reported.
     high_watermark: Offset,
+    /// The offset of the metadata that the last tick saw.
     metadata: Option<MetadataOffset>,
-}
-
-/// Indexes the entries by what they wait for.
-#[derive(Default)]
-struct Schedule {
-    timers: BTreeSet<(Mono, Arc<str>)>,
-    commits: BTreeSet<(Offset, Arc<str>)>,
-    /// The entries that a leader change may concern.
-    marking: BTreeSet<Arc<str>>,
-}
-
-impl Schedule {
-    fn insert(&mut self, entry: &Entry) {
-        let id = || Arc::clone(&entry.id);
-        self.timers.extend(entry.wake().map(|wake| (wake, id())));
-        self.commits.extend(entry.awaited().map(|offset| (offset, id())));
-        self.marking.extend(entry.is_marking().then(id));
-    }
-
-    fn remove(&mut self, entry: &Entry) {
-        if let Some(wake) = entry.wake() {
-            self.timers.remove(&(wake, Arc::clone(&entry.id)));
-        }
-        if let Some(offset) = entry.awaited() {
-            self.commits.remove(&(offset, Arc::clone(&entry.id)));
-        }
-        self.marking.remove(&entry.id);
-    }
 }
 
 impl Transactions {
@@ -68,13 +44,18 @@ impl Transactions {
     fn insert(&mut self, cx: &TransactionContext, id: Arc<str>, transaction: Transaction) {
         let entry = Entry::new(cx, &self.config, Arc::clone(&id), transaction);
         self.schedule.insert(&entry);
-        self.entries.insert(id, entry);
+        let replaced = self.entries.insert(id, entry);
+        debug_assert!(replaced.is_none(), "a transactional id has one entry");
     }
 
+    /// Handles a request for an id that is new or has expired. Only InitProducerId creates it.
     fn handle_unknown(&mut self, cx: &mut TransactionContext, request: Request) -> Reply {
         let Body::Init { timeout_ms, current } = request.body else {
+            // The tombstone of an expired id may not be committed yet, and a failover could bring the id
+            // back.
             return Ok(Outcome::AfterCommit(Response::Failed(ErrorCode::InvalidProducerIdMapping)));
         };
+
         let producer = Producer::new(self.config.new_producer_id()?.0, 0);
         let transaction =
             Transaction { updated: cx.now.wall, ..Transaction::new(producer, timeout_ms, current) };
@@ -84,8 +65,34 @@ impl Transactions {
     }
 }
 
-/// Whether the metadata has a later leadership for this id's partition. The next coordinator may lack the
-/// topics in such metadata, and would take them for deleted.
+/// Refuses a request if another coordinator has taken over, or this one cannot commit its records.
+fn check_can_serve(cx: &TransactionContext, request: &Request) -> Result<(), ErrorCode> {
+    if is_replaced(cx, &request.transactional_id) {
+        return Err(ErrorCode::NotCoordinator);
+    }
+
+    // The partition has a marker from a later coordinator, which may have ended this very transaction.
+    if let Body::Add { min_coordinator_epoch, .. } = request.body
+        && min_coordinator_epoch > cx.epoch.0
+    {
+        return Err(ErrorCode::NotCoordinator);
+    }
+
+    // Clients retry, so a log that cannot commit would keep growing. The result of a marker only finishes a
+    // transaction whose outcome is already committed.
+    let is_marker_result = matches!(request.body, Body::MarkerResult(..));
+    if cx.stalled && !is_marker_result {
+        return Err(ErrorCode::CoordinatorNotAvailable);
+    }
+    Ok(())
+}
+
+/// Whether the metadata has a later leadership for this id's partition, which the replica has yet to apply.
+/// Serving requests with such metadata could lose a marker:
+///
+/// 1. The metadata moves the coordinator from broker 1 to broker 2, and then creates topic `t`.
+/// 2. Broker 1 has seen both changes, and still adds `t` to a transaction.
+/// 3. Broker 2 has seen only the first. It takes `t` for deleted, and sends it no marker.
 fn is_replaced(cx: &TransactionContext, id: &str) -> bool {
     let partitions = cx.image.topic_by_name(TRANSACTION_TOPIC).map(|topic| &topic.partitions);
     let state = partitions.and_then(|all| all.get(&coordinator_partition(id, all.len())));
@@ -100,8 +107,10 @@ impl StateMachine for Transactions {
     type Response = Response;
     type Event = TransactionEvent;
 
+    /// Each record has the entire state of its id, so the last one wins.
     fn replay(loader: &mut Self::Loader, batch: &BatchHeader, record: Record) -> Result<(), ReplayError> {
-        if let Some(key) = record.key.filter(|_| !batch.is_control())
+        if !batch.is_control()
+            && let Some(key) = record.key
             && let Some(id) = record::decode_key(&key)?
         {
             match record.value {
@@ -115,7 +124,7 @@ impl StateMachine for Transactions {
     fn activate(
         loader: Self::Loader,
         config: &TransactionConfig,
-        _: u64,
+        _seed: u64,
         cx: &mut TransactionContext,
     ) -> Self {
         let mut machine = Transactions {
@@ -125,6 +134,7 @@ impl StateMachine for Transactions {
             high_watermark: cx.high_watermark,
             metadata: cx.image.offset(),
         };
+
         for (id, mut transaction) in loader {
             seeded_bug!(cx.seeded, AbortPreparedOnLoad => if transaction.state.is_prepared() { transaction.state = TransactionState::PrepareAbort });
             machine.insert(cx, id, transaction);
@@ -134,18 +144,12 @@ impl StateMachine for Transactions {
 
     fn handle(&mut self, ticket: Ticket, request: Request, cx: &mut TransactionContext) -> Reply {
         request.validate(&self.config)?;
-        match request.body {
-            _ if is_replaced(cx, &request.transactional_id) => return Err(ErrorCode::NotCoordinator),
-            Body::Add { min_coordinator_epoch, .. } if min_coordinator_epoch > cx.epoch.0 => {
-                return Err(ErrorCode::NotCoordinator);
-            }
-            Body::MarkerResult(..) => {}
-            _ if cx.stalled => return Err(ErrorCode::CoordinatorNotAvailable),
-            _ => {}
-        }
+        check_can_serve(cx, &request)?;
+
         let Some(entry) = self.entries.get_mut(&request.transactional_id) else {
             return self.handle_unknown(cx, request);
         };
+
         let call = Call { ticket, body: request.body, deadline: cx.now.mono.after(self.config.max_hold) };
         self.schedule.remove(entry);
         let reply = entry.handle(cx, &self.config, call);
@@ -155,14 +159,13 @@ impl StateMachine for Transactions {
 
     fn tick(&mut self, cx: &mut TransactionContext) {
         let now = cx.now.mono;
-        let Schedule { timers, commits, marking } = &self.schedule;
-        let timers = timers.iter().take_while(|it| it.0 <= now).take(TIMER_STEP).map(|it| &it.1);
-        let commits = commits.iter().take_while(|it| it.0 <= cx.high_watermark).map(|it| &it.1);
-        let mut due: Vec<_> = timers.chain(commits).cloned().collect();
+        let mut due = self.schedule.due(now, cx.high_watermark);
+        // New metadata may move or delete a partition that waits for its marker.
         if self.metadata != cx.image.offset() {
             self.metadata = cx.image.offset();
-            due.extend(marking.iter().cloned());
+            due.extend(self.schedule.marking().cloned());
         }
+
         for id in due {
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             self.schedule.remove(entry);
@@ -181,10 +184,7 @@ impl StateMachine for Transactions {
     }
 
     fn next_wake(&self) -> Mono {
-        match self.schedule.commits.first() {
-            Some((offset, _)) if *offset <= self.high_watermark => Mono(0),
-            _ => self.schedule.timers.first().map_or(Mono(u64::MAX), |(wake, _)| *wake),
-        }
+        self.schedule.next_wake(self.high_watermark)
     }
 
     fn committed(&mut self, high_watermark: Offset) {

@@ -1,4 +1,21 @@
 //! The rules by which requests and timeouts change a transaction. An error leaves it unchanged.
+//!
+//! ```text
+//!                          +-- commit ----------------> PrepareCommit -- markers --> CompleteCommit
+//! Empty -- add --> Ongoing |
+//!                          +-- abort, init, timeout --> PrepareAbort --- markers --> CompleteAbort
+//! ```
+//!
+//! From a complete state, `add` begins the next transaction, and `init` returns to `Empty`. These methods
+//! change only memory. `entry.rs` calls them, stores the result and sends the markers.
+//!
+//! A producer is fenced by raising its epoch. In the original protocol (KIP-98), InitProducerId and a timeout
+//! do that. In version 2 (KIP-890, `v2` here) every EndTxn does too, so that a late write cannot join the
+//! next transaction. Two fields of a transaction follow from this:
+//!
+//! - `previous` is the id and epoch before the raise, if the same client may go on. A request that has them
+//!   is a *retry*: its sender has yet to learn the new epoch.
+//! - `next_id` replaces a producer id whose epochs are used up. The markers must still carry the old id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,6 +52,7 @@ pub(crate) enum Step {
 }
 
 impl Transaction {
+    /// The state after InitProducerId.
     pub(crate) fn new(producer: Producer, timeout_ms: i32, previous: Option<Producer>) -> Transaction {
         Transaction {
             producer,
@@ -54,43 +72,68 @@ impl Transaction {
         self.next_id.map_or(self.producer, |id| Producer::new(id.0, 0))
     }
 
+    /// Refuses any sender but the owner. One with the present or the previous producer id has been fenced.
     fn check_owner(&self, producer: Producer) -> Result<(), ErrorCode> {
-        if producer == self.owner() && producer.epoch.0 <= LAST_EPOCH {
+        let owner = self.owner();
+        let has_previous_id = self.previous.is_some_and(|previous| previous.id == producer.id);
+
+        if producer == owner && producer.epoch.0 <= LAST_EPOCH {
             Ok(())
-        } else if producer.id == self.owner().id || self.previous.is_some_and(|it| it.id == producer.id) {
+        } else if producer.id == owner.id || has_previous_id {
             Err(ErrorCode::ProducerFenced)
         } else {
             Err(ErrorCode::InvalidProducerIdMapping)
         }
     }
 
+    /// Whether the producer id has no further epoch for a client.
+    fn is_epoch_exhausted(&self) -> bool {
+        self.producer.epoch.0 >= LAST_EPOCH
+    }
+
+    /// InitProducerId: gives the sender a new epoch, which fences all earlier ones. `current` is `None` for a
+    /// producer that starts, and is set for a running one that recovers from an error (KIP-360).
+    ///
+    /// An ongoing transaction is aborted first. The request then waits for its markers, and runs again.
     pub(crate) fn init(
         &mut self,
         config: &TransactionConfig,
         timeout_ms: i32,
         current: Option<Producer>,
     ) -> Result<Step, ErrorCode> {
-        let retry = current.is_some() && current == self.previous;
-        if !retry && current.is_some_and(|it| self.check_owner(it).is_err()) {
+        let is_retry = current.is_some() && current == self.previous;
+        if !is_retry && current.is_some_and(|sender| self.check_owner(sender).is_err()) {
             return Err(ErrorCode::ProducerFenced);
         }
-        let producer = match self.state {
-            PrepareCommit | PrepareAbort => return Ok(Step::Wait),
+
+        match self.state {
+            PrepareCommit | PrepareAbort => Ok(Step::Wait),
             Ongoing => {
                 match current {
                     Some(_) => self.prepare_with_new_epoch(config, Outcome::Abort)?,
                     None => self.fence(),
                 }
-                return Ok(Step::Ended(EndCause::Fenced, None));
+                Ok(Step::Ended(EndCause::Fenced, None))
             }
-            _ if retry => self.producer,
-            _ if self.producer.epoch.0 >= LAST_EPOCH => Producer::new(config.new_producer_id()?.0, 0),
-            _ => Producer::new(self.producer.id.0, self.producer.epoch.0 + 1),
-        };
-        *self = Transaction::new(producer, timeout_ms, current);
-        Ok(Step::Changed(Response::Producer(producer)))
+            Empty | CompleteCommit | CompleteAbort => {
+                let producer = if is_retry { self.producer } else { self.next_producer(config)? };
+                *self = Transaction::new(producer, timeout_ms, current);
+                Ok(Step::Changed(Response::Producer(producer)))
+            }
+        }
     }
 
+    /// The next epoch, or a new producer id if there is none.
+    fn next_producer(&self, config: &TransactionConfig) -> Result<Producer, ErrorCode> {
+        if self.is_epoch_exhausted() {
+            Ok(Producer::new(config.new_producer_id()?.0, 0))
+        } else {
+            Ok(Producer::new(self.producer.id.0, self.producer.epoch.0 + 1))
+        }
+    }
+
+    /// AddPartitionsToTxn: adds all of the partitions or none, and begins a transaction if none is ongoing.
+    /// [`AddMode::Verify`] only reports which of them the transaction has.
     pub(crate) fn add(
         &mut self,
         cx: &TransactionContext,
@@ -102,23 +145,29 @@ impl Transaction {
         if self.state.is_prepared() {
             return Ok(Step::Wait);
         }
+
         let mut named = partitions.iter().map(|at| name(cx, *at)).collect::<Result<Vec<_>, _>>()?;
-        let code = |it| match mode {
-            AddMode::Verify if !self.partitions.contains(it) => ErrorCode::TransactionAbortable,
+        let code = |partition| match mode {
+            AddMode::Verify if !self.partitions.contains(partition) => ErrorCode::TransactionAbortable,
             _ => ErrorCode::None,
         };
         let response = Response::Codes(named.iter().map(code).collect());
-        named.retain(|it| !self.partitions.contains(it));
+
+        named.retain(|partition| !self.partitions.contains(partition));
         if mode == AddMode::Verify || named.is_empty() {
             return Ok(Step::Read(response));
         }
+
+        // One record lists all partitions. Half of a batch is left for its key and its other fields.
         if list_bytes(self.partitions.iter().chain(&named)) > cx.max_batch_bytes / 2 {
             // Kafka has no better code for a record that does not fit in a batch.
             return Err(ErrorCode::UnknownServerError);
         }
+
         if self.state != Ongoing {
             self.state = Ongoing;
             self.started = Some(cx.now.wall);
+            // The producer has learnt its epoch. A late retry with the old one must not end this transaction.
             self.previous = None;
         }
         self.v2 = mode == AddMode::Implicit;
@@ -126,6 +175,8 @@ impl Transaction {
         Ok(Step::Changed(response))
     }
 
+    /// EndTxn: decides the outcome of the ongoing transaction. If there is none, the request must repeat the
+    /// last outcome, or be a `v2` abort, which then only raises the epoch.
     pub(crate) fn end(
         &mut self,
         config: &TransactionConfig,
@@ -133,68 +184,93 @@ impl Transaction {
         commit: bool,
         v2: bool,
     ) -> Result<Step, ErrorCode> {
-        let retry = v2 && self.previous == Some(producer) && self.state != Empty;
-        if !retry {
+        // In `Empty`, `previous` comes from InitProducerId, and there is no EndTxn to repeat.
+        let is_retry = v2 && self.previous == Some(producer) && self.state != Empty;
+        if !is_retry {
             self.check_owner(producer)?;
         }
+
+        // Under KIP-98 the epoch stays, so any request without an ongoing transaction is taken for a
+        // repetition.
+        let is_repetition = self.state != Ongoing && (is_retry || !v2);
+        if is_repetition {
+            if self.state.commits() != Some(commit) {
+                return Err(ErrorCode::InvalidTxnState);
+            }
+            // It must not wait for the markers, because it could then end the next transaction.
+            return Ok(Step::Read(Response::Producer(self.owner())));
+        }
+
         let outcome = if commit { Outcome::Commit } else { Outcome::Abort };
         match self.state {
             Ongoing if v2 => self.prepare_with_new_epoch(config, outcome)?,
             Ongoing => self.prepare(outcome),
-            // A retry must not wait for the markers, because it could then end the next transaction.
-            state if (retry || !v2) && state.commits() == Some(commit) => {
-                return Ok(Step::Read(Response::Producer(self.owner())));
-            }
-            _ if retry || !v2 || commit => return Err(ErrorCode::InvalidTxnState),
+            _ if commit => return Err(ErrorCode::InvalidTxnState),
             PrepareCommit | PrepareAbort => return Ok(Step::Wait),
-            // The producer cannot know whether a failed write has added a partition, or still will.
+            // The producer cannot know whether a failed write has added a partition, or still will. The new
+            // epoch fences that write.
             Empty | CompleteCommit | CompleteAbort => self.prepare_with_new_epoch(config, Outcome::Abort)?,
         }
+
         let cause = if commit { EndCause::Committed } else { EndCause::Aborted };
         Ok(Step::Ended(cause, Some(Response::Producer(self.owner()))))
     }
 
     /// Aborts the transaction. Its producer can get the new epoch from InitProducerId or a KIP-890 abort.
     pub(crate) fn time_out(&mut self, config: &TransactionConfig) {
+        debug_assert_eq!(self.state, Ongoing, "only an ongoing transaction times out");
+
+        // This fails if a new producer id is needed and none is available. The abort does not wait for one.
         if self.prepare_with_new_epoch(config, Outcome::Abort).is_err() {
             self.fence();
         }
     }
 
+    /// Leaves the prepare state after the last marker. A producer id without epochs left is now replaced.
     pub(crate) fn complete(&mut self) {
         assert!(
             self.state.is_prepared(),
             "a transaction in state {:?} has no outcome to complete",
             self.state
         );
+        debug_assert!(self.partitions.is_empty(), "a transaction completes only after its last marker");
+
         self.state = if self.state == PrepareCommit { CompleteCommit } else { CompleteAbort };
         self.producer = self.owner();
         self.next_id = None;
     }
 
+    /// Aborts the transaction with an epoch that its producer cannot learn: none of its requests is a retry.
     fn fence(&mut self) {
         self.previous = None;
         self.prepare(Outcome::Abort);
         self.raise_epoch();
     }
 
-    /// Ends the transaction with an epoch that its producer may learn.
+    /// Ends the transaction with an epoch that its producer may learn, from the response or by a retry.
     fn prepare_with_new_epoch(
         &mut self,
         config: &TransactionConfig,
         outcome: Outcome,
     ) -> Result<(), ErrorCode> {
-        if self.producer.epoch.0 >= LAST_EPOCH {
+        if self.is_epoch_exhausted() {
             self.next_id = Some(config.new_producer_id()?);
         }
+
         self.previous = Some(self.producer);
         self.prepare(outcome);
         self.raise_epoch();
         Ok(())
     }
 
+    /// Decides the outcome. The markers keep the producer's epoch, unless `raise_epoch` follows.
     fn prepare(&mut self, outcome: Outcome) {
         assert!(!self.state.is_prepared(), "the outcome of a transaction in state {:?} is final", self.state);
+        debug_assert!(
+            self.state == Ongoing || matches!(outcome, Outcome::Abort),
+            "only an ongoing transaction commits"
+        );
+
         self.state = match outcome {
             Outcome::Commit => PrepareCommit,
             Outcome::Abort => PrepareAbort,
@@ -209,8 +285,10 @@ impl Transaction {
     }
 }
 
+/// Replaces a partition's topic id by the name, which the log stores.
+///
 /// A transaction takes only partitions that the coordinator's metadata has, so one that is missing later has
-/// been deleted.
+/// been deleted, and needs no marker.
 fn name(cx: &TransactionContext, at: TopicPartition) -> Result<NamedPartition, ErrorCode> {
     match cx.image.partition(at).and(cx.image.topic_name(at.topic)) {
         None => Err(ErrorCode::UnknownTopicOrPartition),
@@ -221,6 +299,18 @@ fn name(cx: &TransactionContext, at: TopicPartition) -> Result<NamedPartition, E
 
 /// An upper bound on the encoded size of a list of partitions.
 fn list_bytes<'a>(partitions: impl Iterator<Item = &'a NamedPartition>) -> usize {
-    let mut last = None;
-    partitions.map(|(name, _)| if last.replace(name) == Some(name) { 4 } else { name.len() + 12 }).sum()
+    const INDEX_BYTES: usize = 4;
+    /// The lengths of a topic's name and of its list, and its tagged fields.
+    const TOPIC_OVERHEAD: usize = 8;
+
+    let mut bytes = 0;
+    let mut last_topic = None;
+    for (topic, _) in partitions {
+        if last_topic != Some(topic) {
+            bytes += topic.len() + TOPIC_OVERHEAD;
+            last_topic = Some(topic);
+        }
+        bytes += INDEX_BYTES;
+    }
+    bytes
 }
