@@ -1,5 +1,9 @@
-//! Remembers how one group's offsets have moved, so that `explain` can tell a stuck consumer from one that commits
-//! rarely. It takes a fixed size for each stored offset, and no decision of the coordinator uses it.
+//! Remembers how one group's offsets have moved, so that `explain` can tell a stuck consumer from one that
+//! commits rarely. It takes a fixed size for each stored offset, is lost at a failover, and no decision of
+//! the coordinator uses it.
+//!
+//! An *advance* is a commit of a higher offset. The *pace* is how fast the offset rises. `explain` computes
+//! it from an earlier commit, which this file keeps recent by dividing the advances into windows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,14 +28,18 @@ struct Point {
 struct Moves {
     /// The commit that last changed the offset.
     latest: Point,
-    /// The starts of the last two windows.
+    /// The commit that began the present window.
     window: Point,
+    /// The one that began the window before. The pace is measured from here.
     earlier_window: Point,
     /// The group's first commit, if there was no offset before it.
     first: Option<Point>,
+    /// The number of advances since the history began, or since the last rewind.
     advances: u32,
-    /// The longest time between two advances. It fades by an eighth with each.
+    /// The longest time between two advances. It fades by an eighth with each, so that one long pause is
+    /// forgotten.
     interval: Duration,
+    /// Whether the last commit came from outside the group.
     without_member: bool,
 }
 
@@ -39,11 +47,15 @@ struct Moves {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AcceptedCommit {
     pub(crate) offset: i64,
+    /// Whether the group had no offset for the partition.
     pub(crate) is_first: bool,
+    /// Whether it came from an administrator, or from a consumer that assigns its own partitions.
     pub(crate) without_member: bool,
 }
 
 impl Commits {
+    /// Notes a commit. One that repeats the offset is no progress, because a stuck consumer may keep
+    /// committing.
     pub(crate) fn record(&mut self, now: Mono, partition: (Uuid, i32), commit: AcceptedCommit) {
         let point = Point { at: now, offset: commit.offset };
         let start = |first| Moves {
@@ -55,6 +67,7 @@ impl Commits {
             interval: Duration::ZERO,
             without_member: commit.without_member,
         };
+
         let moves = self.0.entry(partition).or_insert_with(|| start(commit.is_first.then_some(point)));
         moves.without_member = commit.without_member;
 
@@ -71,6 +84,7 @@ impl Commits {
         self.0.retain(|(topic, partition), _| has_offset(*topic, *partition));
     }
 
+    /// `None` if this coordinator has noted no commit for the partition.
     pub(crate) fn history(&self, now: Mono, partition: (Uuid, i32)) -> Option<CommitHistory> {
         let moves = self.0.get(&partition)?;
         let commit =
@@ -88,7 +102,8 @@ impl Commits {
 
 impl Moves {
     fn advance(&mut self, point: Point) {
-        self.interval = point.at.since(self.latest.at).max(self.interval - self.interval / 8);
+        let faded = self.interval - self.interval / 8;
+        self.interval = point.at.since(self.latest.at).max(faded);
         self.advances = self.advances.saturating_add(1);
         self.latest = point;
 

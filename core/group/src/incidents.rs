@@ -1,4 +1,8 @@
 //! Remembers refused members and expired offsets for `explain`. Neither leaves a trace in the group itself.
+//!
+//! The coordinator notes an [`Attempt`] before it runs a request, and passes it to
+//! [`Incidents::record_reply`] with the result. The lists are only in memory, and no decision of the
+//! coordinator uses them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,7 +19,7 @@ use crate::operation::Reply;
 
 /// The entries of each list in one partition of the offsets topic. The oldest is dropped first.
 const MAX_ENTRIES: usize = 32;
-/// Clients choose the names in an entry.
+/// Clients choose the names in an entry, so their length and number are limited.
 const MAX_TEXT_BYTES: usize = 300;
 const MAX_NAMES: usize = 5;
 const REFUSALS_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
@@ -23,7 +27,9 @@ const EXPIRIES_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Incidents {
+    /// Each with the time of its last repetition, oldest first.
     refusals: VecDeque<(GroupRefusal, Mono)>,
+    /// Each with its time, oldest first.
     expiries: VecDeque<(OffsetExpiry, Mono)>,
 }
 
@@ -32,8 +38,11 @@ pub(crate) struct Incidents {
 pub(crate) enum Attempt {
     /// A classic join, with the names of its assignors.
     Join(String),
+    /// The first heartbeat of a KIP-848 member.
     ConsumerJoin,
+    /// An offset commit outside any transaction.
     Commit {
+        /// Whether the sender is or recently was a member, as far as its request shows.
         is_member: bool,
     },
     /// Any other request of a member.
@@ -41,16 +50,18 @@ pub(crate) enum Attempt {
 }
 
 impl Attempt {
-    /// `history` has the group's latest changes.
+    /// `None` for a request whose refusals are not recorded. `history` has the group's latest rebalances,
+    /// which name the members that have left.
     pub(crate) fn of(body: &Body, history: &VecDeque<Rebalance>) -> Option<Attempt> {
         match body {
             Body::Join(request) => Some(Attempt::Join(assignors(request.protocols.iter()))),
             Body::ConsumerHeartbeat(request) if request.member_epoch == 0 => Some(Attempt::ConsumerJoin),
             Body::Commit(request) => {
-                // After leaving, librdkafka commits with its last generation in the classic protocol, and with its
-                // last member id under KIP-848.
-                let was_member =
-                    || history.iter().any(|it| it.member_id.as_ref() == Some(&request.member_id));
+                // After leaving, librdkafka commits with its last generation in the classic protocol, and
+                // with its last member id under KIP-848.
+                let was_member = || {
+                    history.iter().any(|rebalance| rebalance.member_id.as_ref() == Some(&request.member_id))
+                };
                 Some(Attempt::Commit {
                     is_member: request.generation_id_or_member_epoch >= 0 || was_member(),
                 })
@@ -60,9 +71,10 @@ impl Attempt {
         }
     }
 
-    /// Leaves out the errors that are steps of a normal rebalance, or of a change of the coordinator.
+    /// Classifies an error. It is `None` for the steps of a normal rebalance, or of a change of the
+    /// coordinator.
     fn refusal_kind(&self, code: ErrorCode) -> Option<GroupRefusalKind> {
-        let lasts = matches!(
+        let is_retry_futile = matches!(
             code,
             ErrorCode::InconsistentGroupProtocol
                 | ErrorCode::GroupMaxSizeReached
@@ -71,11 +83,12 @@ impl Attempt {
                 | ErrorCode::GroupIdNotFound
                 | ErrorCode::InvalidRequest
         );
+
         match (self, code) {
             (_, ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId) => {
                 Some(GroupRefusalKind::InstanceInUse)
             }
-            (Attempt::Join(_) | Attempt::ConsumerJoin, _) if lasts => Some(GroupRefusalKind::Join),
+            (Attempt::Join(_) | Attempt::ConsumerJoin, _) if is_retry_futile => Some(GroupRefusalKind::Join),
             (Attempt::Commit { is_member: true }, ErrorCode::UnknownMemberId) => {
                 Some(GroupRefusalKind::CommitOfFormerMember)
             }
@@ -91,12 +104,13 @@ fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
 }
 
+/// Lists a few distinct names of protocols, in alphabetical order.
 fn assignors<'a>(protocols: impl Iterator<Item = &'a Protocol>) -> String {
     let names = BTreeSet::from_iter(protocols.map(|protocol| shortened(&protocol.name)));
     Vec::from_iter(names.into_iter().take(MAX_NAMES)).join(", ")
 }
 
-/// The error of a reply, and its message if it has one.
+/// The error code of an immediate reply, which may be NONE, and its message if it has one.
 fn error_of(reply: &Reply) -> Option<(ErrorCode, Option<&str>)> {
     match reply {
         Err(code) => Some((*code, None)),
@@ -110,7 +124,7 @@ fn error_of(reply: &Reply) -> Option<(ErrorCode, Option<&str>)> {
     }
 }
 
-/// What a classic join has in place of an error message.
+/// Explains INCONSISTENT_GROUP_PROTOCOL, because a JoinGroup response has no error message.
 fn mismatch(offered: &str, group: &Group) -> String {
     match group {
         Group::Classic(group) => {
@@ -122,6 +136,7 @@ fn mismatch(offered: &str, group: &Group) -> String {
     }
 }
 
+/// Appends an entry, and drops the oldest of a full list.
 fn push<T>(list: &mut VecDeque<T>, entry: T) {
     if list.len() == MAX_ENTRIES {
         list.pop_front();
@@ -141,13 +156,14 @@ impl Incidents {
     ) {
         let Some((code, message)) = error_of(reply) else { return };
         let Some(kind) = attempt.refusal_kind(code) else { return };
+
         let detail = match attempt {
             Attempt::Join(offered) if code == ErrorCode::InconsistentGroupProtocol => {
                 mismatch(offered, group)
             }
             _ => message.unwrap_or_default().to_owned(),
         };
-        let mut refusal = GroupRefusal {
+        let refusal = GroupRefusal {
             group: shortened(id).to_owned(),
             client_id: shortened(&caller.client_id).to_owned(),
             host: caller.address.to_canonical().to_string(),
@@ -157,31 +173,37 @@ impl Incidents {
             count: 1,
             ms_ago: 0,
         };
+        self.record_refusal(now, refusal);
+    }
 
+    /// A repetition replaces the earlier entry and takes over its count, so that one client's retries cannot
+    /// push all other entries out.
+    fn record_refusal(&mut self, now: Mono, mut refusal: GroupRefusal) {
         let is_repeated = |(known, at): &(GroupRefusal, Mono)| {
             now.since(*at) < REFUSALS_KEPT_FOR
-                && known.kind == kind
+                && known.kind == refusal.kind
                 && known.error == refusal.error
                 && known.group == refusal.group
                 && known.client_id == refusal.client_id
                 && known.host == refusal.host
         };
-        if let Some((known, _)) =
-            self.refusals.iter().position(is_repeated).and_then(|at| self.refusals.remove(at))
+
+        if let Some(index) = self.refusals.iter().position(is_repeated)
+            && let Some((known, _)) = self.refusals.remove(index)
         {
             refusal.count += known.count;
         }
         push(&mut self.refusals, (refusal, now));
     }
 
+    /// Notes that a number of `offsets` have expired. `topics` are those in which the group has none left.
     pub(crate) fn record_expiry(&mut self, now: Mono, group: &str, topics: Vec<String>, offsets: usize) {
         let topics = topics.into_iter().take(MAX_NAMES).collect();
-        push(
-            &mut self.expiries,
-            (OffsetExpiry { group: shortened(group).to_owned(), topics, offsets, ms_ago: 0 }, now),
-        );
+        let expiry = OffsetExpiry { group: shortened(group).to_owned(), topics, offsets, ms_ago: 0 };
+        push(&mut self.expiries, (expiry, now));
     }
 
+    /// The recent refusals, each with its age.
     pub(crate) fn refusals(&self, now: Mono) -> impl Iterator<Item = GroupRefusal> {
         let recent = self.refusals.iter().filter(move |(_, at)| now.since(*at) < REFUSALS_KEPT_FOR);
         recent.map(move |(refusal, at)| GroupRefusal {
@@ -190,6 +212,7 @@ impl Incidents {
         })
     }
 
+    /// The recent expiries, each with its age.
     pub(crate) fn expiries(&self, now: Mono) -> impl Iterator<Item = OffsetExpiry> {
         let recent = self.expiries.iter().filter(move |(_, at)| now.since(*at) < EXPIRIES_KEPT_FOR);
         recent.map(move |(expiry, at)| OffsetExpiry {

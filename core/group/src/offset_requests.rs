@@ -1,4 +1,11 @@
 //! Commits, fetches, deletes and expires a group's offsets.
+//!
+//! These are the rules of OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete and DeleteGroups, for
+//! every kind of group. The coordinator passes in the group, which is `Absent` if it does not exist, and the
+//! table of offsets. That table runs ahead of the high watermark. An offset of an open transaction is
+//! *pending*.
+//!
+//! `Outcome::AfterCommit` holds a response until the coordinator's log is replicated up to its present end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,16 +43,24 @@ const FETCH_BY_ID: i16 = 10;
 /// The approximate size of an offset's record without its strings.
 const RECORD_BYTES: usize = 62;
 
+/// Administrators and consumers that assign their own partitions commit without a generation. They may do so
+/// while the group has no members.
+fn is_without_member(group: &Group, request: &OffsetCommitRequest) -> bool {
+    request.generation_id_or_member_epoch < 0 && !group.has_members()
+}
+
+/// Checks that the sender may commit for the group, so that a former member cannot overwrite the offsets of
+/// its successor.
 fn check_committer(
     op: &mut Operation,
     group: &mut Group,
     caller: &Caller,
     request: &OffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
-    // Administrators and consumers that assign their own partitions commit without a generation.
-    if request.generation_id_or_member_epoch < 0 && !group.has_members() {
+    if is_without_member(group, request) {
         return Ok(());
     }
+
     match group {
         Group::Absent if caller.version >= COMMIT_NOT_FOUND => Err(ErrorCode::GroupIdNotFound),
         Group::Absent => Err(ErrorCode::IllegalGeneration),
@@ -66,7 +81,11 @@ fn check_transactional_committer(
     if anonymous && request.generation_id_or_member_epoch < 0 {
         return Ok(());
     }
-    match check_committer(op, group, &Caller { version: COMMIT_NOT_FOUND, ..caller.clone() }, request) {
+
+    // The caller's version is one of TxnOffsetCommit. The check runs as for a recent OffsetCommit, and the
+    // errors that the caller does not know are translated.
+    let as_offset_commit = Caller { version: COMMIT_NOT_FOUND, ..caller.clone() };
+    match check_committer(op, group, &as_offset_commit, request) {
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
         Err(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch)
             if caller.version < TRANSACTIONAL_NOT_FOUND =>
@@ -77,6 +96,8 @@ fn check_transactional_committer(
     }
 }
 
+/// Handles OffsetCommit, or TxnOffsetCommit if there is a `producer`. The response has a code for each
+/// partition.
 pub(crate) fn commit(
     op: &mut Operation,
     group: &mut Group,
@@ -85,39 +106,81 @@ pub(crate) fn commit(
     request: OffsetCommitRequest,
     producer: Option<ProducerStamp>,
 ) -> Reply {
+    if matches!(group, Group::Share(_)) {
+        return Err(ErrorCode::GroupIdNotFound);
+    }
     match producer {
-        _ if matches!(group, Group::Share(_)) => return Err(ErrorCode::GroupIdNotFound),
         Some(_) => check_transactional_committer(op, group, caller, &request)?,
         None => check_committer(op, group, caller, &request)?,
     }
+
+    // While the high watermark is stuck, every retry adds to the log and to the memory. `uncommitted` does
+    // not count pending offsets, so it cannot limit those.
     if op.cx.stalled && (producer.is_some() || offsets.uncommitted() >= MAX_STALLED_OFFSETS) {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
-    let limit = op.config.max_offset_metadata;
-    let valid_length = |partition: &CommitPartition| {
-        let text = partition.committed_metadata.as_deref().unwrap_or_default();
-        (text.len() <= MAX_STRING_BYTES && text.encode_utf16().count() <= limit).then_some(text.len())
-    };
-    let lengths = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().filter_map(valid_length).map(|it| it + topic.name.len()));
-    op.check_size(lengths.map(|length| length + op.group_id.len() + RECORD_BYTES).sum())?;
+    // The records must fit in one batch, which makes the commit atomic.
+    op.check_size(commit_bytes(op, &request))?;
+
+    let codes = write_offsets(op, group, offsets, request, producer);
+    let written = codes.iter().filter(|code| **code == ErrorCode::None).count();
+
+    // Offsets belong to a group. This one needs no record, because a load creates it from its offsets.
+    if written > 0 && matches!(group, Group::Absent) {
+        *group = Group::Classic(ClassicGroup::default());
+    }
+    op.cx.emit(GroupEvent::OffsetsCommitted(written));
+    Ok(Outcome::AfterCommit(Response::Codes(codes)))
+}
+
+/// The size of a partition's metadata, or `None` if it is too long. As in Kafka, `offset.metadata.max.bytes`
+/// limits the length of the Java string, which counts UTF-16 units.
+fn metadata_bytes(op: &Operation, partition: &CommitPartition) -> Option<usize> {
+    let text = partition.committed_metadata.as_deref().unwrap_or_default();
+    let fits = text.len() <= MAX_STRING_BYTES && text.encode_utf16().count() <= op.config.max_offset_metadata;
+    if fits { Some(text.len()) } else { None }
+}
+
+/// The approximate size of the records that a commit will write.
+fn commit_bytes(op: &Operation, request: &OffsetCommitRequest) -> usize {
+    let mut bytes = 0;
+    for topic in &request.topics {
+        for metadata in topic.partitions.iter().filter_map(|partition| metadata_bytes(op, partition)) {
+            bytes += RECORD_BYTES + op.group_id.len() + topic.name.len() + metadata;
+        }
+    }
+    bytes
+}
+
+/// Writes the offsets of an accepted commit, and notes them in the history that `explain` reads. Returns a
+/// code for each partition, in the order of the request.
+fn write_offsets(
+    op: &mut Operation,
+    group: &Group,
+    offsets: &mut Offsets,
+    request: OffsetCommitRequest,
+    producer: Option<ProducerStamp>,
+) -> Vec<ErrorCode> {
+    let without_member = is_without_member(group, &request);
     let now = op.cx.now.wall.0;
+    // In both fields, -1 leaves the expiry to the broker's retention.
     let expire_timestamp =
         if request.retention_time_ms == -1 { -1 } else { now.saturating_add(request.retention_time_ms) };
+
     let mut codes = Vec::new();
     for topic in request.topics {
         let name = Arc::from(topic.name);
         for partition in topic.partitions {
-            if valid_length(&partition).is_none() {
+            if metadata_bytes(op, &partition).is_none() {
                 codes.push(ErrorCode::OffsetMetadataTooLarge);
                 continue;
             }
-            // A transaction may yet abort, so its offset enters the history only once the next one finds it stored.
-            let stored = offsets.get(op.group_id, &name, partition.partition_index).map(|it| it.offset);
-            if let Some(offset) = if producer.is_some() { stored } else { Some(partition.committed_offset) } {
-                let without_member = request.generation_id_or_member_epoch < 0 && !group.has_members();
+
+            // A transaction may yet abort, so its offset enters the history only when the next transactional
+            // commit finds it stored.
+            let stored = offsets.get(op.group_id, &name, partition.partition_index).map(|value| value.offset);
+            let reached = if producer.is_some() { stored } else { Some(partition.committed_offset) };
+            if let Some(offset) = reached {
                 let accepted = AcceptedCommit { offset, is_first: stored.is_none(), without_member };
                 op.commits.record(op.cx.now.mono, (topic.topic_id, partition.partition_index), accepted);
             }
@@ -139,15 +202,14 @@ pub(crate) fn commit(
             codes.push(ErrorCode::None);
         }
     }
-    let written = codes.iter().filter(|code| **code == ErrorCode::None).count();
-    if written > 0 && matches!(group, Group::Absent) {
-        *group = Group::Classic(ClassicGroup::default());
-    }
-    op.cx.emit(GroupEvent::OffsetsCommitted(written));
-    Ok(Outcome::AfterCommit(Response::Codes(codes)))
+    codes
 }
 
-/// Never returns an offset that could still be lost.
+/// Handles OffsetFetch for one group. It never returns an offset that a failover could still lose: it either
+/// responds at once with the values at the high watermark, or reads the latest ones and waits for their
+/// commit.
+///
+/// With `require_stable`, a partition that has a pending offset fails with UNSTABLE_OFFSET_COMMIT (KIP-447).
 pub(crate) fn fetch(
     op: &Operation,
     group: &Group,
@@ -156,59 +218,86 @@ pub(crate) fn fetch(
     request: RequestGroup,
     require_stable: bool,
 ) -> Reply {
-    if let Group::Consumer(group) = group
-        && (request.member_id.as_ref().is_some_and(|id| !id.is_empty()) || request.member_epoch >= 0)
-    {
-        group.check_epoch(request.member_id.as_deref().unwrap_or_default(), request.member_epoch)?;
+    // Administrators fetch without a member id and epoch.
+    let member_id = request.member_id.as_deref().unwrap_or_default();
+    let is_from_member = !member_id.is_empty() || request.member_epoch >= 0;
+    if is_from_member && let Group::Consumer(group) = group {
+        group.check_epoch(member_id, request.member_epoch)?;
     }
-    // A new leader's high watermark may be below commits that its predecessor acknowledged.
-    let wait = require_stable || !op.cx.load_committed;
-    let older = if wait { View::new() } else { offsets.at_high_watermark(op.group_id) };
-    let image = op.cx.image;
-    let pending = offsets.pending.of_group(op.group_id).take_while(|_| require_stable);
-    let unstable: View = pending.map(|(topic, index, _)| ((topic, index), None)).collect();
-    let topics = match request.topics {
-        None => fetch_all(op, offsets, older, unstable),
-        Some(mut topics) => {
-            remove_duplicates(&mut topics);
-            if caller.version >= FETCH_BY_ID {
-                // As in Kafka, the topics that fail come last.
-                topics.sort_by_key(|topic| image.topic_name(TopicId(topic.topic_id)).is_none());
-            }
 
-            let fetch_topic = |topic: RequestGroupTopic| {
-                let name = if caller.version < FETCH_BY_ID {
-                    Some(topic.name.as_str())
-                } else {
-                    image.topic_name(TopicId(topic.topic_id)).map(|it| &**it)
-                };
-                let fetch_partition = |&index: &i32| match name {
-                    Some(name) if unstable.contains_key(&(name, index)) => {
-                        failed(index, ErrorCode::UnstableOffsetCommit)
-                    }
-                    Some(name) => {
-                        let value = older
-                            .get(&(name, index))
-                            .copied()
-                            .unwrap_or_else(|| offsets.get(op.group_id, name, index));
-                        fetched(index, value.filter(|it| topic_exists(it, image)))
-                    }
-                    None => failed(index, ErrorCode::UnknownTopicId),
-                };
-                let partitions = topic.partition_indexes.iter().map(fetch_partition).collect();
-                FetchedGroupTopic { name: topic.name, topic_id: topic.topic_id, partitions }
-            };
-            topics.into_iter().map(fetch_topic).collect()
-        }
-    };
-    Ok(if wait {
-        Outcome::AfterCommit(Response::Offsets(topics))
+    // A new leader's high watermark may be below commits that its predecessor acknowledged.
+    let must_wait = require_stable || !op.cx.load_committed;
+    let older = if must_wait { View::new() } else { offsets.at_high_watermark(op.group_id) };
+    let unstable = if require_stable {
+        offsets.pending.of_group(op.group_id).map(|(topic, index, _)| ((topic, index), None)).collect()
     } else {
-        Outcome::Now(Response::Offsets(topics))
-    })
+        View::new()
+    };
+    let visible = VisibleOffsets { latest: offsets, older, unstable };
+
+    let response = Response::Offsets(match request.topics {
+        None => fetch_all(op, visible),
+        Some(topics) => fetch_listed(op, &visible, caller, topics),
+    });
+    Ok(if must_wait { Outcome::AfterCommit(response) } else { Outcome::Now(response) })
 }
 
-/// Without this, a small request could repeat an offset's metadata until memory runs out.
+/// What one OffsetFetch may see. Each field overrides those before it.
+struct VisibleOffsets<'a> {
+    latest: &'a Offsets,
+    /// The values at the high watermark of the offsets that have changed since.
+    older: View<'a>,
+    /// The partitions that fail because they have a pending offset. Their values are `None`.
+    unstable: View<'a>,
+}
+
+/// Fetches the partitions that a request lists, by topic name or by topic id.
+fn fetch_listed(
+    op: &Operation,
+    visible: &VisibleOffsets,
+    caller: &Caller,
+    mut topics: Vec<RequestGroupTopic>,
+) -> Vec<FetchedGroupTopic> {
+    let name_of = |topic_id: Uuid| op.cx.image.topic_name(TopicId(topic_id)).map(|name| &**name);
+    let is_by_id = caller.version >= FETCH_BY_ID;
+
+    remove_duplicates(&mut topics);
+    if is_by_id {
+        // As in Kafka, the topics that fail come last.
+        topics.sort_by_key(|topic| name_of(topic.topic_id).is_none());
+    }
+
+    let fetch_topic = |topic: RequestGroupTopic| {
+        let name = if is_by_id { name_of(topic.topic_id) } else { Some(topic.name.as_str()) };
+        let partitions = topic.partition_indexes.iter().map(|&index| match name {
+            Some(name) => fetch_partition(op, visible, name, index),
+            None => failed(index, ErrorCode::UnknownTopicId),
+        });
+        let partitions = partitions.collect();
+        FetchedGroupTopic { name: topic.name, topic_id: topic.topic_id, partitions }
+    };
+    topics.into_iter().map(fetch_topic).collect()
+}
+
+fn fetch_partition(
+    op: &Operation,
+    visible: &VisibleOffsets,
+    topic: &str,
+    index: i32,
+) -> FetchedGroupPartition {
+    if visible.unstable.contains_key(&(topic, index)) {
+        return failed(index, ErrorCode::UnstableOffsetCommit);
+    }
+
+    let value = match visible.older.get(&(topic, index)) {
+        Some(older) => *older,
+        None => visible.latest.get(op.group_id, topic, index),
+    };
+    fetched(index, value.filter(|value| topic_exists(value, op.cx.image)))
+}
+
+/// Keeps the first mention of each partition. Otherwise a small request could repeat an offset's metadata
+/// until memory runs out.
 fn remove_duplicates(topics: &mut [RequestGroupTopic]) {
     let mut seen = BTreeMap::<_, BTreeSet<i32>>::new();
     for RequestGroupTopic { name, topic_id, partition_indexes } in topics {
@@ -217,19 +306,18 @@ fn remove_duplicates(topics: &mut [RequestGroupTopic]) {
     }
 }
 
-fn fetch_all<'a>(
-    op: &Operation,
-    offsets: &'a Offsets,
-    older: View<'a>,
-    unstable: View<'a>,
-) -> Vec<FetchedGroupTopic> {
-    let mut view: View =
-        offsets.of_group(op.group_id).map(|(topic, index, it)| ((topic, index), Some(it))).collect();
-    view.extend(older);
-    view.retain(|_, value| value.is_some_and(|it| topic_exists(it, op.cx.image)));
-    view.extend(unstable);
+/// Fetches every offset that the group has in an existing topic.
+fn fetch_all(op: &Operation, visible: VisibleOffsets) -> Vec<FetchedGroupTopic> {
+    let latest = visible.latest.of_group(op.group_id);
+    let mut view: View = latest.map(|(topic, index, value)| ((topic, index), Some(value))).collect();
+    view.extend(visible.older);
+    view.retain(|_, value| value.is_some_and(|value| topic_exists(value, op.cx.image)));
+    // The partitions without an offset are gone, so from here on `None` stands for an unstable one.
+    view.extend(visible.unstable);
+
     let entries = Vec::from_iter(view);
-    let topics = entries.chunk_by(|(a, _), (b, _)| a.0 == b.0).filter_map(|entries| {
+    let by_topic = entries.chunk_by(|((topic, _), _), ((next_topic, _), _)| topic == next_topic);
+    let topics = by_topic.filter_map(|entries| {
         let ((name, _), _) = entries[0];
         let partitions = entries.iter().map(|((_, index), value)| match value {
             Some(_) => fetched(*index, *value),
@@ -242,17 +330,18 @@ fn fetch_all<'a>(
 }
 
 /// An offset outlives its topic if no coordinator was active at the deletion. It must not apply to a new
-/// topic of the same name.
+/// topic of the same name. An offset that was stored without a topic id cannot be checked, and passes.
 fn topic_exists(value: &OffsetCommit, image: &Image) -> bool {
     value.topic_id == Uuid::ZERO || image.topic(TopicId(value.topic_id)).is_some()
 }
 
+/// A missing offset is no error: the response has -1 for it.
 fn fetched(partition_index: i32, value: Option<&OffsetCommit>) -> FetchedGroupPartition {
     FetchedGroupPartition {
         partition_index,
-        committed_offset: value.map_or(-1, |it| it.offset),
-        committed_leader_epoch: value.map_or(-1, |it| it.leader_epoch),
-        metadata: Some(value.map(|it| it.metadata.clone()).unwrap_or_default()),
+        committed_offset: value.map_or(-1, |value| value.offset),
+        committed_leader_epoch: value.map_or(-1, |value| value.leader_epoch),
+        metadata: Some(value.map(|value| value.metadata.clone()).unwrap_or_default()),
         error_code: ErrorCode::None.code(),
     }
 }
@@ -261,6 +350,7 @@ fn failed(partition_index: i32, code: ErrorCode) -> FetchedGroupPartition {
     FetchedGroupPartition { error_code: code.code(), ..fetched(partition_index, None) }
 }
 
+/// Handles OffsetDelete (KIP-496). A topic keeps its offsets while a member subscribes to it, or might.
 pub(crate) fn delete_offsets(
     op: &mut Operation,
     group: &Group,
@@ -272,15 +362,18 @@ pub(crate) fn delete_offsets(
     if group.has_members() && protocol_type != PROTOCOL_TYPE {
         return Err(ErrorCode::NonEmptyGroup);
     }
+
     let subscribed = group.subscribed_topics();
     let mut codes = Vec::new();
     let mut selected = BTreeSet::new();
     for (name, indexes) in topics {
-        let known = op.cx.image.topic_by_name(name).map_or(0, |topic| topic.partitions.len() as i32);
+        let partition_count =
+            op.cx.image.topic_by_name(name).map_or(0, |topic| topic.partitions.len() as i32);
+        let may_be_subscribed = subscribed.as_ref().is_none_or(|topics| topics.contains(name));
         for index in indexes {
-            codes.push(if !(0..known).contains(index) {
+            codes.push(if !(0..partition_count).contains(index) {
                 ErrorCode::UnknownTopicOrPartition
-            } else if subscribed.as_ref().is_none_or(|topics| topics.contains(name)) {
+            } else if may_be_subscribed {
                 ErrorCode::GroupSubscribedToTopic
             } else {
                 selected.insert((name.as_str(), *index));
@@ -288,11 +381,13 @@ pub(crate) fn delete_offsets(
             });
         }
     }
+
     let deleted = offsets.delete_where(op, |topic, index, _| selected.contains(&(topic, index)));
     op.cx.emit(GroupEvent::OffsetsDeleted(deleted));
     Ok(Outcome::AfterCommit(Response::Codes(codes)))
 }
 
+/// Deletes a group without members, and all of its offsets.
 pub(crate) fn delete_group(op: &mut Operation, group: &mut Group, offsets: &mut Offsets) -> Reply {
     if matches!(group, Group::Absent) {
         // The tombstones of an earlier attempt may not be committed yet.
@@ -301,38 +396,47 @@ pub(crate) fn delete_group(op: &mut Operation, group: &mut Group, offsets: &mut 
     if group.has_members() {
         return Err(ErrorCode::NonEmptyGroup);
     }
+
     let deleted = offsets.delete_where(op, |_, _, _| true);
     op.cx.emit(GroupEvent::OffsetsDeleted(deleted));
+    debug_assert!(offsets.of_group(op.group_id).next().is_none(), "no offset outlives its group");
     group.erase(op);
     Ok(Outcome::AfterCommit(Response::Done(())))
 }
 
 /// Deletes old offsets of topics that no member subscribes to, and then the group if nothing is left
-/// (KIP-211).
+/// (KIP-211). Returns the number of deleted offsets.
 ///
 /// An offset from OffsetCommit 2 to 4 can have its own expiry time. Nothing expires in a classic group whose
 /// members are not consumers, because their subscriptions are unknown.
 pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offsets, now: WallMs) -> usize {
+    // The retention counts from the commit, or from when a classic group became empty if that is later.
     let empty_since = match &*group {
-        Group::Classic(it) if it.state == GroupState::Empty && it.pending.is_empty() => it.state_since,
-        // Subscriptions are incomplete during a rebalance (KAFKA-13636).
-        Group::Classic(it) if it.state != GroupState::Stable => return 0,
-        Group::Consumer(it) if it.patterns.values().any(Pattern::is_matching) => return 0,
+        Group::Classic(classic) if classic.state == GroupState::Empty && classic.pending.is_empty() => {
+            classic.state_since
+        }
+        // Subscriptions are incomplete during a rebalance (KAFKA-13636), and while a pattern is being
+        // matched.
+        Group::Classic(classic) if classic.state != GroupState::Stable => return 0,
+        Group::Consumer(consumer) if consumer.patterns.values().any(Pattern::is_matching) => return 0,
         _ => 0,
     };
     let Some(subscribed) = group.subscribed_topics() else { return 0 };
+
     let now = now.0;
     let retention = op.config.retention_ms;
     let expiry = |value: &OffsetCommit| match value.expire_timestamp {
         -1 => value.commit_timestamp.max(empty_since).saturating_add(retention),
         explicit => explicit,
     };
+
     // An open transaction keeps its partitions' offsets and the group (KAFKA-19163).
     let pending: BTreeSet<_> =
         offsets.pending.of_group(op.group_id).map(|(topic, index, _)| (topic.to_owned(), index)).collect();
     let expired = offsets.delete_where(op, |topic, index, value| {
         expiry(value) <= now && !subscribed.contains(topic) && !pending.contains(&(topic.to_owned(), index))
     });
+
     if !group.has_members() && pending.is_empty() && offsets.of_group(op.group_id).next().is_none() {
         group.erase(op);
     }

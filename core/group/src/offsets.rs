@@ -1,4 +1,17 @@
-//! The table of committed offsets.
+//! The offsets that the groups of one coordinator partition have committed.
+//!
+//! A commit changes this table at once, before its record is replicated. OffsetFetch must not return a value
+//! that a failover could still lose, so the table also keeps what each record above the high watermark
+//! replaced:
+//!
+//! ```text
+//!                   high watermark
+//! log         commit 5    |    commit 6    commit 7
+//! replaced                |    5           6
+//! ```
+//!
+//! Here `get` returns 7, and `at_high_watermark` returns 5. An offset of an open transaction is *pending*,
+//! and enters the table only with its commit marker.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -22,6 +35,7 @@ type TopicOffsets = Vec<(i32, OffsetCommit)>;
 /// The value that a record above the high watermark replaced.
 #[derive(Debug)]
 struct Replaced {
+    /// The offset of that record in the coordinator's log.
     record: Offset,
     group: Arc<str>,
     topic: Arc<str>,
@@ -38,6 +52,7 @@ pub(crate) struct Offsets {
     groups: BTreeMap<String, BTreeMap<String, TopicOffsets>>,
     /// In log order.
     replaced: VecDeque<Replaced>,
+    /// The offsets of open transactions.
     pub(crate) pending: PendingOffsets,
 }
 
@@ -49,8 +64,14 @@ fn entry<'a, V: Default>(map: &'a mut BTreeMap<String, V>, key: &str) -> &'a mut
     map.get_mut(key).expect("the key was just inserted")
 }
 
+/// The position of a partition's offset, or where to insert it.
+fn search(offsets: &TopicOffsets, partition: i32) -> Result<usize, usize> {
+    offsets.binary_search_by_key(&partition, |(index, _)| *index)
+}
+
 impl Offsets {
-    /// Sets or removes an offset in memory, and returns the previous value.
+    /// Sets or removes an offset in memory, and returns the previous value. The last record of a key wins, so
+    /// the offsets that are now pending for this partition will not take effect.
     pub(crate) fn apply(
         &mut self,
         group: &str,
@@ -62,6 +83,7 @@ impl Offsets {
         self.set(group, topic, partition, value)
     }
 
+    /// Changes only the table, and returns the previous value.
     fn set(
         &mut self,
         group: &str,
@@ -71,7 +93,7 @@ impl Offsets {
     ) -> Option<OffsetCommit> {
         let topics = entry(&mut self.groups, group);
         let offsets = entry(topics, topic);
-        let previous = match (offsets.binary_search_by_key(&partition, |it| it.0), value) {
+        let previous = match (search(offsets, partition), value) {
             (Ok(index), Some(value)) => Some(mem::replace(&mut offsets[index].1, value)),
             (Ok(index), None) => Some(offsets.remove(index).1),
             (Err(index), Some(value)) => {
@@ -80,6 +102,8 @@ impl Offsets {
             }
             (Err(_), None) => None,
         };
+
+        // `topics_of` and `group_ids` list the keys, so no empty entry may stay.
         if offsets.is_empty() {
             topics.remove(topic);
         }
@@ -103,10 +127,20 @@ impl Offsets {
         };
         let record = op.cx.next_offset();
         op.write_encoded(Key::Offset(topic, partition), value.as_ref().map(encode).transpose());
-        let value = self.apply(op.group_id, topic, partition, value);
+
+        let previous = self.apply(op.group_id, topic, partition, value);
         let group = Arc::clone(op.group_id);
         let topic = Arc::clone(topic);
-        self.replaced.push_back(Replaced { record, group, topic, partition, value });
+        self.remember(Replaced { record, group, topic, partition, value: previous });
+    }
+
+    /// Keeps a replaced value until the high watermark has passed the record that replaced it.
+    fn remember(&mut self, replaced: Replaced) {
+        debug_assert!(
+            self.replaced.back().is_none_or(|last| last.record <= replaced.record),
+            "replaced offsets are kept in log order"
+        );
+        self.replaced.push_back(replaced);
     }
 
     /// Writes an offset that takes effect if the producer's transaction commits.
@@ -126,11 +160,14 @@ impl Offsets {
         self.pending.insert(producer.id, (Arc::clone(op.group_id), Arc::clone(topic), partition), value);
     }
 
-    /// Applies a marker. `record` is its offset, unless it is being replayed.
+    /// Applies a marker: a commit moves the producer's pending offsets into the table, and an abort drops
+    /// them. `record` is the marker's offset, unless it is being replayed.
     pub(crate) fn end_transaction(&mut self, marker: Marker, record: Option<Offset>) {
         for ((group, topic, partition), value) in self.pending.end(marker.producer, marker.commit) {
-            let value = self.set(&group, &topic, partition, Some(value));
-            self.replaced.extend(record.map(|record| Replaced { record, group, topic, partition, value }));
+            let previous = self.set(&group, &topic, partition, Some(value));
+            if let Some(record) = record {
+                self.remember(Replaced { record, group, topic, partition, value: previous });
+            }
         }
     }
 
@@ -143,18 +180,27 @@ impl Offsets {
         let all = self.of_group(op.group_id).chain(self.pending.of_group(op.group_id));
         let selected = all.filter(|(topic, partition, value)| test(topic, *partition, value));
         let keys: BTreeSet<_> = selected.map(|(topic, partition, _)| (Arc::from(topic), partition)).collect();
-        keys.iter().rev().for_each(|(topic, partition)| self.write(op, topic, *partition, None));
+
+        // Removing from the back of a topic's list moves the fewest entries.
+        for (topic, partition) in keys.iter().rev() {
+            self.write(op, topic, *partition, None);
+        }
         keys.len()
     }
 
+    /// The latest offset, whose record may be above the high watermark.
     pub(crate) fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetCommit> {
         let offsets = self.groups.get(group)?.get(topic)?;
-        Some(&offsets[offsets.binary_search_by_key(&partition, |it| it.0).ok()?].1)
+        let (_, value) = &offsets[search(offsets, partition).ok()?];
+        Some(value)
     }
 
+    /// The latest offsets of a group, sorted by topic and partition.
     pub(crate) fn of_group(&self, group: &str) -> impl Iterator<Item = (&str, i32, &OffsetCommit)> {
         let topics = self.groups.get(group).into_iter().flatten();
-        topics.flat_map(|(topic, offsets)| offsets.iter().map(move |it| (topic.as_str(), it.0, &it.1)))
+        topics.flat_map(|(topic, offsets)| {
+            offsets.iter().map(move |(index, value)| (topic.as_str(), *index, value))
+        })
     }
 
     pub(crate) fn topics_of(&self, group: &str) -> impl Iterator<Item = &str> {
@@ -164,24 +210,30 @@ impl Offsets {
     /// Returns the values at the high watermark of those offsets that have been written since.
     pub(crate) fn at_high_watermark(&self, group: &str) -> View<'_> {
         let mut view = View::new();
-        for it in self.replaced.iter().filter(|it| *it.group == *group) {
-            view.entry((&*it.topic, it.partition)).or_insert(it.value.as_ref());
+        for replaced in self.replaced.iter().filter(|replaced| *replaced.group == *group) {
+            // Of several writes to a partition, the first replaced the value at the high watermark.
+            view.entry((&*replaced.topic, replaced.partition)).or_insert(replaced.value.as_ref());
         }
         view
     }
 
+    /// Forgets the values that records below the high watermark have replaced.
     pub(crate) fn committed(&mut self, high_watermark: Offset) {
         const SPARE_CAPACITY: usize = 256;
-        self.replaced.drain(..self.replaced.partition_point(|it| it.record < high_watermark));
+
+        let committed = self.replaced.partition_point(|replaced| replaced.record < high_watermark);
+        self.replaced.drain(..committed);
         if self.replaced.is_empty() {
             self.replaced.shrink_to(SPARE_CAPACITY);
         }
     }
 
+    /// The number of changes to the table since the load that are above the high watermark.
     pub(crate) fn uncommitted(&self) -> usize {
         self.replaced.len()
     }
 
+    /// The groups that have offsets, including pending ones. An id may be repeated.
     pub(crate) fn group_ids(&self) -> impl Iterator<Item = &str> {
         self.groups.keys().map(String::as_str).chain(self.pending.group_ids())
     }

@@ -1,4 +1,7 @@
 //! Joins a group's assignment, offsets and commit history into its positions, for `explain`.
+//!
+//! A *position* is what the coordinator knows of a group in one partition: the committed offset, how that has
+//! moved, and which member owns the partition. This file only reports. `core/explain` draws the conclusions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +50,8 @@ pub(crate) fn positions<'a>(
     topics.into_iter().map(of_topic).collect()
 }
 
-/// `None` while a classic group rebalances, when the subscriptions are incomplete.
+/// The topics that the members subscribe to, if that is known. It is not while a classic group rebalances,
+/// when the subscriptions are incomplete.
 pub(crate) fn subscriptions(group: &Group) -> Option<Vec<String>> {
     match group {
         Group::Classic(classic) if !matches!(classic.state, GroupState::Stable | GroupState::Empty) => None,
@@ -55,6 +59,8 @@ pub(crate) fn subscriptions(group: &Group) -> Option<Vec<String>> {
     }
 }
 
+/// How many different subscriptions the members have: 1 if all agree, and 0 if there are no consumers or this
+/// is a share group. A classic member counts with the subscription of its preferred protocol.
 pub(crate) fn distinct_subscriptions(group: &Group) -> usize {
     match group {
         Group::Classic(group) if group.protocol_type == PROTOCOL_TYPE => {

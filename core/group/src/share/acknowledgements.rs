@@ -1,4 +1,8 @@
 //! Validates the acknowledgements that a request has for one partition.
+//!
+//! A batch on the wire has one type for all of its offsets, or one for each. Both forms become *runs*: the
+//! offsets 3 to 5 with the types `[Gap, Gap, Release]` are the runs `3..5` and `5..6`. Whether the member
+//! holds those records is for `window.rs` to check.
 
 use std::ops::Range;
 
@@ -7,7 +11,7 @@ use minikafka_wire::share_fetch::AcknowledgementBatch;
 
 use crate::limits::MAX_SHARE_WINDOW;
 
-/// No window has that many offsets.
+/// Bounds the work of one request. A member cannot hold that many records of a partition.
 const MAX_RUNS: usize = 2 * MAX_SHARE_WINDOW as usize;
 
 /// What a member reports of an offset that it holds, with its code in the protocol.
@@ -15,8 +19,11 @@ const MAX_RUNS: usize = 2 * MAX_SHARE_WINDOW as usize;
 pub(super) enum AcknowledgeType {
     /// The offset has no record.
     Gap = 0,
+    /// The record was processed.
     Accept = 1,
+    /// The record should be delivered again.
     Release = 2,
+    /// The record cannot be processed, and should not be delivered again.
     Reject = 3,
     /// The member needs more time.
     Renew = 4,
@@ -47,7 +54,7 @@ pub(super) struct Run {
 pub struct Acknowledgements(Vec<Run>);
 
 impl Acknowledgements {
-    /// Validates the batches of one partition. `is_renew` is the request's flag.
+    /// Validates the batches of one partition. `is_renew` is the request's flag that allows renewals.
     ///
     /// # Errors
     /// INVALID_REQUEST if they are malformed.
@@ -60,11 +67,13 @@ impl Acknowledgements {
             if first < next || end <= first {
                 return Err(ErrorCode::InvalidRequest);
             }
+
             let offsets_per_code = match batch.acknowledge_types.len() as i64 {
                 1 => end.since(first),
                 codes if codes == end.since(first) => 1,
                 _ => return Err(ErrorCode::InvalidRequest),
             };
+
             next = first;
             for codes in batch.acknowledge_types.chunk_by(PartialEq::eq) {
                 if runs.len() == MAX_RUNS {
@@ -116,7 +125,7 @@ mod tests {
             ("too many runs", vec![batch(0, MAX_RUNS as i64, &alternating[..=MAX_RUNS])], None),
         ];
         for (name, batches, expected) in cases {
-            let runs = Acknowledgements::new(&batches, false).map(|it| it.0);
+            let runs = Acknowledgements::new(&batches, false).map(|valid| valid.0);
             assert_eq!(runs, expected.ok_or(ErrorCode::InvalidRequest), "{name}");
         }
     }

@@ -1,4 +1,8 @@
 //! How many of the available records one fetch takes.
+//!
+//! `window.rs` offers the available records in offset order, and the fetch's [`Budget`] grants or refuses
+//! each [`Offer`]. A *suspect* is a record that has been delivered so often that it may be what crashes its
+//! consumers. Suspects are *isolated*: they are delivered in small numbers, and apart from other records.
 
 use std::ops::Range;
 
@@ -33,9 +37,11 @@ pub struct Acquisition {
 }
 
 impl Acquisition {
-    /// Continues the last range if it is adjacent, has the same count and is smaller than `batch_size`.
+    /// Adds locked offsets. They continue the last range if that is adjacent, has the same delivery count and
+    /// is smaller than `batch_size`.
     pub(super) fn add(&mut self, offsets: Range<Offset>, delivery_count: i16, batch_size: i64) {
         self.count += offsets.end.since(offsets.start);
+
         let first_offset = offsets.start.0;
         let last_offset = offsets.end.0 - 1;
         if let Some(last) = self.ranges.last_mut()
@@ -99,12 +105,15 @@ impl Budget {
         let suspects = Holding::Suspects { delivery_count: offer.delivery_count };
         let budget = match (self.holding, offer.reduced_size) {
             (Holding::Nothing | Holding::Ordinary, None) => Budget { holding: Holding::Ordinary, ..self },
+            // The first suspects replace the budget by their reduced size. Only an exact limit can lower
+            // that.
             (Holding::Nothing, Some(size)) => {
                 Budget { holding: suspects, left: if is_exact { self.left.min(size) } else { size } }
             }
             (Holding::Suspects { .. }, _) if self.holding == suspects => self,
             (Holding::Suspects { .. }, _) | (Holding::Ordinary, Some(_)) => return Grant::Stop,
         };
+
         let rounds_up = !is_exact && !budget.is_isolated();
         let records = if rounds_up { offer.records } else { offer.records.min(budget.left) };
         if records <= 0 {

@@ -7,19 +7,27 @@ use minikafka_model::Uuid;
 
 use crate::consumer::partitions::Partitions;
 
-/// Takes each member's topics with their partition counts. Every subscriber gets a partition of the topic,
-/// and all of its partitions get the same number of members.
+/// Takes each member's topics with their partition counts, and returns the assignments in the same order.
+/// Every subscriber gets a partition of the topic, and all of its partitions get the same number of members.
+///
+/// With three members and two partitions, each partition needs two members. The list 0, 0, 1, 1 is dealt out
+/// in turn, which gives {0, 1}, {0} and {1}.
 pub(super) fn assign(members: &[Vec<(Uuid, i32)>]) -> Vec<Partitions> {
     let mut topics = BTreeMap::<(Uuid, i32), Vec<usize>>::new();
     for (member, subscribed) in members.iter().enumerate() {
-        subscribed.iter().for_each(|topic| topics.entry(*topic).or_default().push(member));
+        for topic in subscribed {
+            topics.entry(*topic).or_default().push(member);
+        }
     }
+
     let mut assignments = vec![Partitions::new(); members.len()];
+    // The count runs on across topics, so that the first member does not get the extra partition of each.
     let mut dealt = 0;
     for ((id, count), subscribers) in topics {
-        let sharing = subscribers.len().div_ceil(count.max(1) as usize);
-        for index in (0..count).flat_map(|index| std::iter::repeat_n(index, sharing)) {
-            assignments[subscribers[dealt % subscribers.len()]].insert((id, index));
+        let members_per_partition = subscribers.len().div_ceil(count.max(1) as usize);
+        for index in (0..count).flat_map(|index| std::iter::repeat_n(index, members_per_partition)) {
+            let member = subscribers[dealt % subscribers.len()];
+            assignments[member].insert((id, index));
             dealt += 1;
         }
     }
@@ -37,7 +45,7 @@ mod tests {
             let sizes: Vec<_> = assignments.iter().map(Partitions::len).collect();
             assert!(sizes.iter().all(|size| *size >= 2 && size.abs_diff(sizes[0]) <= 1), "{sizes:?}");
             for index in 0..partitions {
-                let sharing = assignments.iter().filter(|it| it.contains(&(Uuid(2), index))).count();
+                let sharing = assignments.iter().filter(|owned| owned.contains(&(Uuid(2), index))).count();
                 assert_eq!(sharing, members.div_ceil(partitions as usize));
             }
         }

@@ -7,7 +7,8 @@ use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
 use super::acknowledgements::Acknowledgements;
 use super::acquisition::{Acquisition, FetchLimits};
 use super::fetched::LogBatch;
-use super::leader::{SessionKey, SessionPartition, ShareLeader};
+use super::leader::ShareLeader;
+use super::session::{SessionKey, SessionPartition};
 use super::settings::ShareSettings;
 
 impl<W> ShareLeader<W> {

@@ -1,4 +1,7 @@
 //! The batches that a leader has read for a share fetch.
+//!
+//! An ordinary consumer skips markers and aborted records itself. In a share group the leader must do that,
+//! because it tracks the state of each offset. It reads only the batch headers for this.
 
 use std::ops::Range;
 
@@ -26,11 +29,14 @@ impl LogBatch {
                 && aborted.iter().any(|(producer, first, marker)| {
                     header.producer_id == Some(*producer) && (*first..*marker).contains(&header.base_offset)
                 });
+
             let is_deliverable = header.count > 0 && !header.is_control() && !is_aborted;
             let offsets = header.base_offset..header.next_offset();
             Some(LogBatch { offsets, leader_epoch: header.leader_epoch, is_deliverable, bytes })
         };
-        // Skipping an unreadable batch would archive its offsets as a gap.
+
+        // The list ends before an unreadable batch. If that were skipped, its offsets would look like a gap
+        // left by compaction, and would never be delivered.
         records.into_iter().flat_map(split_batches).map_while(|bytes| batch(bytes.ok()?)).collect()
     }
 }

@@ -1,12 +1,18 @@
-//! The share sessions of a broker, and the partitions that it leads for them.
+//! The partitions that a broker leads for share groups.
 //!
-//! A fetch has two steps, so that the log is read without a lock on this state: [`ShareLeader::read_position`]
-//! says where to read, and [`ShareLeader::acquire_records`] locks the records that are still available.
+//! The handlers of ShareFetch and ShareAcknowledge call [`ShareLeader`], which finds the group's
+//! [`SharePartition`]. That is created by the first fetch, loads its state from the group's coordinator, and
+//! is dropped when nothing needs it. Its *position* is the first offset that a fetch may acquire.
+//! `session_lifecycle.rs` and `turns.rs` have the methods that concern sessions.
 //!
-//! Every `leader_epoch` here is the first epoch of the replica's unbroken leadership. Moving a follower raises
-//! the partition's epoch but not that one, and so ends no lock.
+//! A fetch has two steps, so that the log is read without a lock on this state:
+//! [`ShareLeader::read_position`] says where to read, and [`ShareLeader::acquire_records`] locks the records
+//! that are still available.
+//!
+//! Every `leader_epoch` here is the first epoch of the replica's unbroken leadership. Moving a follower
+//! raises the partition's epoch but not that one, and so ends no lock.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,85 +25,34 @@ use super::acknowledgements::Acknowledgements;
 use super::acquisition::{Acquisition, FetchLimits};
 use super::fetched::LogBatch;
 use super::partition::{ShareOutput, SharePartition, Shared, StateCall};
-use super::record_state::Lock;
+use super::session::{Session, SessionKey, SessionPartition};
 use super::settings::ShareSettings;
 use super::window::ShareCounts;
-use crate::limits::{MAX_SHARE_MEMBER_ID_BYTES, MAX_SHARE_SESSION_PARTITIONS, MAX_STRING_BYTES};
-
-/// The session epoch of a fetch that opens a session, or replaces the member's earlier one.
-pub const OPEN_SESSION: i32 = 0;
-/// The session epoch of the last request.
-pub const CLOSE_SESSION: i32 = -1;
 
 /// A tick visits every partition, so ticks are at least this far apart.
 const MIN_TICK: Duration = Duration::from_millis(10);
 
-/// The sender of a ShareFetch or ShareAcknowledge request.
-#[derive(Debug, Clone)]
-pub struct SessionKey {
-    group: Arc<str>,
-    member: Arc<str>,
-    connection: u64,
-}
-
-impl SessionKey {
-    /// Validates the ids. `connection` is unique on this broker.
-    ///
-    /// # Errors
-    /// INVALID_REQUEST if an id is null or too long, or the member id is empty.
-    pub fn new(group: Option<&str>, member: Option<&str>, connection: u64) -> Result<SessionKey, ErrorCode> {
-        let group = group.filter(|id| id.len() <= MAX_STRING_BYTES);
-        let member = member.filter(|id| (1..=MAX_SHARE_MEMBER_ID_BYTES).contains(&id.len()));
-        let (group, member) = group.zip(member).ok_or(ErrorCode::InvalidRequest)?;
-        Ok(SessionKey { group: group.into(), member: member.into(), connection })
-    }
-
-    /// The share group.
-    pub fn group(&self) -> &str {
-        &self.group
-    }
-}
-
-/// The partition of a session that a request is about.
-#[derive(Debug, Clone, Copy)]
-pub struct SessionPartition<'a> {
-    /// The sender.
-    pub key: &'a SessionKey,
-    /// The partition.
-    pub at: TopicPartition,
-}
-
+/// What a broker has of one share group. It exists while either map has an entry.
 #[derive(Debug)]
-struct Session<W> {
-    /// The connection of the last request. The session ends with it.
-    connection: u64,
-    next_epoch: i32,
-    partitions: BTreeSet<TopicPartition>,
-    /// Those that the next response names even without records: they are new, or last had an error.
-    unreported: BTreeSet<TopicPartition>,
-    parked: Option<W>,
-    /// The broker's count of acquired records when the member last got some. The lowest has the next turn.
-    last_served: i64,
-    /// Whether its fetch waits for records, and claims its turn.
-    is_queued: bool,
-    /// Whether its fetch has left records to another member.
-    has_yielded: bool,
-}
-
-#[derive(Debug)]
-struct Group<W> {
-    sessions: BTreeMap<Arc<str>, Session<W>>,
-    partitions: BTreeMap<TopicPartition, SharePartition<W>>,
+pub(super) struct Group<W> {
+    /// By member id.
+    pub(super) sessions: BTreeMap<Arc<str>, Session<W>>,
+    /// The partitions that are being fetched, or that still have locks or changes to store.
+    pub(super) partitions: BTreeMap<TopicPartition, SharePartition<W>>,
 }
 
 /// A broker's part in share groups as a partition leader. `W` identifies a waiting request.
 #[derive(Debug)]
 pub struct ShareLeader<W> {
-    groups: BTreeMap<Arc<str>, Group<W>>,
-    shared: Shared<W>,
-    max_sessions: usize,
-    sessions: usize,
-    session_partitions: usize,
+    pub(super) groups: BTreeMap<Arc<str>, Group<W>>,
+    pub(super) shared: Shared<W>,
+    /// The limit of `sessions`.
+    pub(super) max_sessions: usize,
+    /// The number of sessions in all groups.
+    pub(super) sessions: usize,
+    /// The sum of their partition counts.
+    pub(super) session_partitions: usize,
+    /// The single timer of all partitions. It may fire when nothing is due any more.
     wake: Option<Mono>,
 }
 
@@ -120,125 +75,8 @@ impl<W> ShareLeader<W> {
         }
     }
 
-    /// Checks and advances the epoch of a session, or opens one. A member that opens its session again keeps
-    /// its locks. After [`CLOSE_SESSION`], apply the acknowledgements and call [`ShareLeader::close`].
-    ///
-    /// # Errors
-    /// The session is missing, has another epoch or would exceed the limit.
-    pub fn enter(&mut self, now: Mono, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
-        if epoch == OPEN_SESSION && self.session(key).is_none() {
-            if self.sessions >= self.max_sessions {
-                return Err(ErrorCode::ShareSessionLimitReached);
-            }
-            let new = || Group { sessions: BTreeMap::new(), partitions: BTreeMap::new() };
-            let session = Session {
-                connection: 0,
-                next_epoch: 0,
-                partitions: BTreeSet::new(),
-                unreported: BTreeSet::new(),
-                parked: None,
-                last_served: 0,
-                is_queued: false,
-                has_yielded: false,
-            };
-            let group = self.groups.entry(Arc::clone(&key.group)).or_insert_with(new);
-            group.sessions.insert(Arc::clone(&key.member), session);
-            self.sessions += 1;
-        }
-        let session = self.session(key).ok_or(ErrorCode::ShareSessionNotFound)?;
-        if ![OPEN_SESSION, CLOSE_SESSION, session.next_epoch].contains(&epoch) {
-            return Err(ErrorCode::InvalidShareSessionEpoch);
-        }
-        session.connection = key.connection;
-        session.next_epoch = epoch.checked_add(1).unwrap_or(1);
-        if epoch == OPEN_SESSION {
-            let old = Vec::from_iter(session.partitions.iter().copied());
-            self.change_session(now, key, &[], &old)?;
-        }
-        Ok(())
-    }
-
-    /// Adds and removes partitions, and returns those of the session. They need not exist or be led here,
-    /// because the client's metadata may be newer.
-    ///
-    /// # Errors
-    /// The sessions would have too many partitions. This one is closed.
-    pub fn change_session(
-        &mut self,
-        now: Mono,
-        key: &SessionKey,
-        added: &[TopicPartition],
-        forgotten: &[TopicPartition],
-    ) -> Result<Vec<TopicPartition>, ErrorCode> {
-        let group = self.groups.get_mut(&key.group).ok_or(ErrorCode::ShareSessionNotFound)?;
-        let session = group.sessions.get_mut(&key.member).ok_or(ErrorCode::ShareSessionNotFound)?;
-        let before = session.partitions.len();
-        for at in added.iter().filter(|at| !session.partitions.contains(at)).collect::<Vec<_>>() {
-            session.partitions.insert(*at);
-            session.unreported.insert(*at);
-            if let Some(partition) = group.partitions.get_mut(at) {
-                partition.revalidate();
-            }
-        }
-        for at in forgotten {
-            session.partitions.remove(at);
-            session.unreported.remove(at);
-        }
-        self.session_partitions = self.session_partitions + session.partitions.len() - before;
-        let partitions = Vec::from_iter(session.partitions.iter().copied());
-        for at in forgotten {
-            self.update(now, &key.group, *at, |_, _| ());
-        }
-        if self.session_partitions > MAX_SHARE_SESSION_PARTITIONS {
-            self.close(now, key);
-            return Err(ErrorCode::ShareSessionLimitReached);
-        }
-        Ok(partitions)
-    }
-
-    /// Returns the partitions that a fetch's response names even if they have neither records nor an error: those
-    /// that are new in the session, and those that failed last time. `failed` are the ones that fail this time.
-    pub fn take_unreported(
-        &mut self,
-        key: &SessionKey,
-        failed: impl Iterator<Item = TopicPartition>,
-    ) -> BTreeSet<TopicPartition> {
-        let Some(session) = self.session(key) else { return BTreeSet::new() };
-        let failed = failed.filter(|at| session.partitions.contains(at)).collect();
-        std::mem::replace(&mut session.unreported, failed)
-    }
-
-    /// Ends a session, and releases the member's records.
-    pub fn close(&mut self, now: Mono, key: &SessionKey) {
-        let Some(group) = self.groups.get_mut(&key.group) else { return };
-        let Some(session) = group.sessions.remove(&key.member) else { return };
-        self.sessions -= 1;
-        self.session_partitions -= session.partitions.len();
-        self.shared.outputs.extend(session.parked.map(|it| ShareOutput::Complete(it, ErrorCode::None)));
-        for at in Vec::from_iter(group.partitions.keys().copied()) {
-            self.update(now, &key.group, at, |partition, shared| {
-                let window = partition.window.as_mut()?;
-                let settings = &partition.settings;
-                Some(window.release_where(|lock| lock.member == key.member, settings, &mut shared.counts))
-            });
-        }
-        self.drop_if_unused(&key.group);
-    }
-
-    /// Closes the sessions of a connection that has ended.
-    pub fn disconnect(&mut self, now: Mono, connection: u64) {
-        let mut keys = Vec::new();
-        for (id, group) in &self.groups {
-            for (member, _) in group.sessions.iter().filter(|(_, it)| it.connection == connection) {
-                keys.push(SessionKey { group: Arc::clone(id), member: Arc::clone(member), connection });
-            }
-        }
-        for key in &keys {
-            self.close(now, key);
-        }
-    }
-
-    /// Applies acknowledgements, and completes `request` when they are stored. `leader_epoch` is the replica's.
+    /// Applies acknowledgements, and completes `request` when they are stored. `leader_epoch` is the
+    /// replica's, or the error of a replica that does not lead.
     pub fn acknowledge_records(
         &mut self,
         now: Mono,
@@ -256,78 +94,23 @@ impl<W> ShareLeader<W> {
             partition.acknowledge(now, &key.member, acknowledgements, request, shared);
             Ok(())
         });
+
+        // The partition has not taken the request: it is not led here, or has no state in memory.
         if let Some(request) = request {
             let code = result.and_then(Result::err).unwrap_or(ErrorCode::UnknownTopicOrPartition);
-            self.shared.outputs.push(ShareOutput::Complete(request, code));
+            self.shared.complete(request, code);
         }
-    }
-
-    /// Completes `request` when a partition of the session has another position. Call it before reading.
-    /// Returns false if the session has ended or moved to another connection.
-    pub fn park(&mut self, key: &SessionKey, request: W) -> bool {
-        let Some(session) = self.session(key).filter(|it| it.connection == key.connection) else {
-            return false;
-        };
-        session.parked = Some(request);
-        true
-    }
-
-    /// Makes members that were served more recently yield to this one, until [`ShareLeader::dequeue`].
-    pub fn enqueue(&mut self, key: &SessionKey) {
-        if let Some(session) = self.session(key) {
-            session.is_queued = true;
-        }
-    }
-
-    /// Ends the wait of a fetch, and wakes those that have yielded.
-    pub fn dequeue(&mut self, key: &SessionKey) {
-        let Some(group) = self.groups.get_mut(&key.group) else { return };
-        for (member, session) in &mut group.sessions {
-            session.is_queued &= *member != key.member;
-            if std::mem::take(&mut session.has_yielded) {
-                self.shared
-                    .outputs
-                    .extend(session.parked.take().map(|it| ShareOutput::Complete(it, ErrorCode::None)));
-            }
-        }
-    }
-
-    /// Whether the member may acquire records now, or must leave them to one that has waited longer. Otherwise
-    /// the fetch whose acknowledgements free the window would always fill it again. With `overtake`, the others
-    /// have not used their turn in time, and lose it until their next fetch.
-    pub fn take_turn(&mut self, target: SessionPartition, overtake: bool) -> bool {
-        let SessionPartition { key, at } = target;
-        let Some(group) = self.groups.get_mut(&key.group) else { return true };
-        let last_served = group.sessions.get(&key.member).map_or(0, |it| it.last_served);
-        let mut ahead = group
-            .sessions
-            .values_mut()
-            .filter(|it| it.is_queued && it.last_served < last_served && it.partitions.contains(&at));
-        if overtake {
-            for session in ahead {
-                session.is_queued = false;
-            }
-            return true;
-        }
-        let must_yield = ahead.next().is_some();
-        if let Some(session) = self.session(key) {
-            session.has_yielded |= must_yield;
-        }
-        !must_yield
     }
 
     /// Returns those of `partitions` for which no [`ShareLeader::read_position`] has started a load.
     pub fn unloaded(&self, key: &SessionKey, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
-        let group = self.groups.get(&key.group);
-        partitions
-            .iter()
-            .copied()
-            .filter(|at| group.is_some_and(|it| !it.partitions.contains_key(at)))
-            .collect()
+        let Some(group) = self.groups.get(&key.group) else { return Vec::new() };
+        partitions.iter().copied().filter(|at| !group.partitions.contains_key(at)).collect()
     }
 
     /// Returns where to read, and the expected size of a record. It is `None` while the state is being loaded
-    /// or too many records are in flight.
+    /// or too many records are in flight, and if the session no longer fetches the partition. The first call
+    /// starts the load.
     ///
     /// # Errors
     /// The partition has a later leader.
@@ -339,8 +122,9 @@ impl<W> ShareLeader<W> {
         settings: &ShareSettings,
     ) -> Result<Option<(Offset, Option<usize>)>, ErrorCode> {
         let SessionPartition { key, at } = target;
-        let Some(group) = self.fetching(key, at) else { return Ok(None) };
+        let Some(group) = self.group_if_fetching(key, at) else { return Ok(None) };
         group.partitions.entry(at).or_insert_with(|| SharePartition::new(leader_epoch, *settings));
+
         let position = self.update(now, &key.group, at, |partition, shared| {
             partition.lead(leader_epoch, settings, shared)?;
             Ok(partition.position().map(|offset| (offset, partition.record_bytes)))
@@ -360,25 +144,26 @@ impl<W> ShareLeader<W> {
         limits: FetchLimits,
     ) -> Acquisition {
         let SessionPartition { key, at } = target;
-        if self.fetching(key, at).is_none() {
+        if self.group_if_fetching(key, at).is_none() {
             return Acquisition::default();
         }
+
         let acquired = self.update(now, &key.group, at, |partition, shared| {
-            partition.serving().filter(|_| partition.leader_epoch == leader_epoch)?;
-            let offsets =
-                batches.iter().map(|it| it.offsets.end.since(it.offsets.start)).sum::<i64>() as usize;
-            partition.record_bytes =
-                batches.iter().map(|it| it.bytes.len()).sum::<usize>().checked_div(offsets);
-            let window = partition.window.as_mut()?;
-            let expires = now.after(partition.settings.lock_duration);
-            let lock = Lock { member: Arc::clone(&key.member), expires };
-            let acquired = window.acquire(&lock, from, batches, limits, &partition.settings);
+            // In another leadership, the log may have other records at these offsets.
+            if partition.leader_epoch != leader_epoch {
+                return Acquisition::default();
+            }
+            let acquired = partition.acquire(now, &key.member, from, batches, limits);
             shared.counts.acquired += acquired.count;
-            Some(acquired)
+            acquired
         });
-        let acquired = acquired.flatten().unwrap_or_default();
+        let acquired = acquired.unwrap_or_default();
+
+        // The total only grows, so this member's next turn comes after those of all others.
         let total = self.shared.counts.acquired;
-        if let Some(session) = self.session(key).filter(|_| acquired.count > 0) {
+        if acquired.count > 0
+            && let Some(session) = self.session(key)
+        {
             session.last_served = total;
         }
         acquired
@@ -402,7 +187,8 @@ impl<W> ShareLeader<W> {
         });
     }
 
-    /// Handles the result of a call, which has the state after a load. A call without a result times out.
+    /// Handles the coordinator's response to a call: the state for a load, and `None` for a write. A call
+    /// that gets no response times out, and is repeated.
     pub fn complete(
         &mut self,
         now: Mono,
@@ -412,8 +198,8 @@ impl<W> ShareLeader<W> {
         self.complete_with(now, call, result, &[]);
     }
 
-    /// Like [`ShareLeader::complete`], and checks a loaded state against the first offset of each leader epoch
-    /// of the log, to notice an unclean election.
+    /// Like [`ShareLeader::complete`], and checks a loaded state against the first offset of each leader
+    /// epoch of the log, to notice an unclean election.
     pub fn complete_with(
         &mut self,
         now: Mono,
@@ -421,8 +207,8 @@ impl<W> ShareLeader<W> {
         result: Result<Option<SharePartitionState>, ErrorCode>,
         epochs: &[(LeaderEpoch, Offset)],
     ) {
-        self.update(now, &call.group, call.at, |it, shared| {
-            it.complete(now, call.id, result, epochs, shared);
+        self.update(now, &call.group, call.at, |partition, shared| {
+            partition.complete(now, call.id, result, epochs, shared);
         });
     }
 
@@ -431,10 +217,12 @@ impl<W> ShareLeader<W> {
         if self.wake.take_if(|wake| *wake <= now).is_none() {
             return;
         }
+
+        // The timer is now unset, and each partition sets it again.
         let groups = self.groups.iter();
         let all = groups.flat_map(|(id, group)| group.partitions.keys().map(|at| (Arc::clone(id), *at)));
         for (id, at) in all.collect::<Vec<_>>() {
-            self.update(now, &id, at, |_, _| ());
+            self.refresh(now, &id, at);
         }
         self.wake = self.wake.map(|wake| wake.max(now.after(MIN_TICK)));
     }
@@ -452,21 +240,31 @@ impl<W> ShareLeader<W> {
 
     /// Returns the counters, and the numbers of sessions and of partitions with state in memory.
     pub fn statistics(&self) -> (ShareCounts, usize, usize) {
-        (self.shared.counts, self.sessions, self.groups.values().map(|it| it.partitions.len()).sum())
+        let partitions = self.groups.values().map(|group| group.partitions.len()).sum();
+        (self.shared.counts, self.sessions, partitions)
     }
 
-    fn session(&mut self, key: &SessionKey) -> Option<&mut Session<W>> {
+    pub(super) fn session(&mut self, key: &SessionKey) -> Option<&mut Session<W>> {
         self.groups.get_mut(&key.group)?.sessions.get_mut(&key.member)
     }
 
-    /// A fetch that has waited must not lock records for a session that has ended or moved.
-    fn fetching(&mut self, key: &SessionKey, at: TopicPartition) -> Option<&mut Group<W>> {
-        self.session(key).filter(|it| it.connection == key.connection && it.partitions.contains(&at))?;
-        self.groups.get_mut(&key.group)
+    /// The sender's group, if its session still has this connection and this partition. A fetch that has
+    /// waited must not lock records for a session that has ended or moved.
+    fn group_if_fetching(&mut self, key: &SessionKey, at: TopicPartition) -> Option<&mut Group<W>> {
+        let session = self.session(key)?;
+        let is_fetching = session.connection == key.connection && session.partitions.contains(&at);
+        if is_fetching { self.groups.get_mut(&key.group) } else { None }
     }
 
-    /// Changes a partition. Then wakes fetches, starts a call, sets the timer and drops what is unused.
-    fn update<T>(
+    /// Lets a partition react to the time, and to the sessions that now fetch it.
+    pub(super) fn refresh(&mut self, now: Mono, id: &Arc<str>, at: TopicPartition) {
+        self.update(now, id, at, |_, _| ());
+    }
+
+    /// Changes a partition of the group `id`, and does what must follow any change: wakes fetches, calls the
+    /// coordinator, sets the timer and drops what is unused. Returns `None` if the partition is not in
+    /// memory.
+    pub(super) fn update<T>(
         &mut self,
         now: Mono,
         id: &Arc<str>,
@@ -476,31 +274,41 @@ impl<W> ShareLeader<W> {
         let Group { sessions, partitions } = self.groups.get_mut(id)?;
         let partition = partitions.get_mut(&at)?;
         let shared = &mut self.shared;
+
         let before = partition.position();
+        // The timer can be late, and no request may use a lock that has expired.
         partition.expire_locks(now, &mut shared.counts);
         let result = change(partition, shared);
+        partition.assert_invariants();
+
+        // A position appears after a load or when the window has space again, and moves back after a release.
         // A fetch that waits at the end of the log is woken by the log.
-        let is_earlier = partition.position().is_some_and(|after| before.is_none_or(|before| after < before));
-        let mut fetchers = sessions.values_mut().filter(|it| it.partitions.contains(&at)).peekable();
+        let has_more_to_offer = match (before, partition.position()) {
+            (_, None) => false,
+            (None, Some(_)) => true,
+            (Some(before), Some(after)) => after < before,
+        };
+        let mut fetchers =
+            sessions.values_mut().filter(|session| session.partitions.contains(&at)).peekable();
         let is_fetched = fetchers.peek().is_some();
-        if is_earlier {
+        if has_more_to_offer {
             for session in fetchers {
-                if let Some(request) = session.parked.take() {
-                    shared.outputs.push(ShareOutput::Complete(request, ErrorCode::None));
-                }
+                session.wake_fetch(shared);
             }
         }
+
         if !is_fetched && partition.is_idle() {
             partitions.remove(&at);
             self.drop_if_unused(id);
         } else {
-            self.wake = partition.drive(now, id, at, is_fetched, shared).into_iter().chain(self.wake).min();
+            let wake = partition.drive(now, id, at, is_fetched, shared);
+            self.wake = wake.into_iter().chain(self.wake).min();
         }
         Some(result)
     }
 
-    fn drop_if_unused(&mut self, id: &str) {
-        if self.groups.get(id).is_some_and(|it| it.sessions.is_empty() && it.partitions.is_empty()) {
+    pub(super) fn drop_if_unused(&mut self, id: &str) {
+        if self.groups.get(id).is_some_and(|group| group.sessions.is_empty() && group.partitions.is_empty()) {
             self.groups.remove(id);
         }
     }

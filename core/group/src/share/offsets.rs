@@ -3,6 +3,14 @@
 //! A leader always sends the entire state. Three numbers keep an old write from replacing a newer one: the
 //! state epoch changes when the state is created or reset, the leader epoch when another leader loads it, and
 //! the sequence orders the writes of one leader.
+//!
+//! A topic is *known* to the group from its first subscription or reset. Each of its partitions is one of:
+//!
+//! | Kind | Listed in | The group starts at |
+//! |---|---|---|
+//! | With a state | `states` | The stored start offset |
+//! | *Unstarted* | Only `unstarted` | `share.auto.offset.reset`, as the leader resolves it |
+//! | *Added* since | Neither | Offset 0 |
 
 use std::collections::BTreeSet;
 
@@ -44,45 +52,79 @@ pub struct ShareOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
+impl ShareOffset {
+    fn of(state: &SharePartitionState) -> ShareOffset {
+        let settled = state.ranges.iter().filter(|range| range.settled);
+        ShareOffset {
+            start_offset: Offset(state.start_offset),
+            settled: settled.map(|range| range.end_offset - range.first_offset).sum(),
+            leader_epoch: LeaderEpoch(state.leader_epoch.max(0)),
+        }
+    }
+}
+
 impl ShareGroup {
+    /// Serves a request of the partition's leader.
     pub(crate) fn serve_state(
         &mut self,
         op: &mut Operation,
         at: TopicPartition,
         request: StateRequest,
     ) -> Reply {
-        let key = (at.topic.0, at.partition.0);
+        let key = key_of(at);
         match request {
             StateRequest::Load { leader_epoch, initial_offset } => {
-                self.follow_topics(op);
-                let state = match self.delivery_state(key) {
-                    Some(old) if old.leader_epoch > leader_epoch.0 => {
-                        return Err(ErrorCode::FencedLeaderEpoch);
-                    }
-                    Some(old) => old.clone(),
-                    None if !self.unstarted.contains(&key) => return Err(ErrorCode::UnknownTopicOrPartition),
-                    None if initial_offset.0 < 0 => return Err(ErrorCode::OffsetNotAvailable),
-                    None => new_state(op, initial_offset),
-                };
-                // The write also proves that this coordinator has not been deposed.
-                let state = SharePartitionState { leader_epoch: leader_epoch.0, ..state };
-                self.store(op, key, state.clone())?;
-                Ok(Outcome::AfterCommit(Response::ShareState(Some(state))))
+                self.load_state(op, key, leader_epoch, initial_offset)
             }
-            StateRequest::Write(new) => {
-                let old = self.delivery_state(key).filter(|old| old.state_epoch == new.state_epoch);
-                let old = old.ok_or(ErrorCode::FencedStateEpoch)?;
-                let is_fenced = new.leader_epoch < old.leader_epoch;
-                seeded_bug!(op.cx.seeded, ShareWriteNotFenced => let is_fenced = false);
-                if is_fenced {
-                    return Err(ErrorCode::FencedLeaderEpoch);
-                }
-                if new.sequence > old.sequence {
-                    self.store(op, key, new)?;
-                }
-                Ok(Outcome::AfterCommit(Response::ShareState(None)))
-            }
+            StateRequest::Write(new) => self.write_state(op, key, new),
         }
+    }
+
+    /// Returns the state, which is created at `initial_offset` for an unstarted partition. It is first stored
+    /// with the sender's epoch, so that no earlier leader can change it any more.
+    fn load_state(
+        &mut self,
+        op: &mut Operation,
+        key: Partition,
+        leader_epoch: LeaderEpoch,
+        initial_offset: Offset,
+    ) -> Reply {
+        // The partition may be newer than the group's last heartbeat.
+        self.follow_topics(op);
+
+        let state = match self.delivery_state(key) {
+            Some(old) if old.leader_epoch > leader_epoch.0 => return Err(ErrorCode::FencedLeaderEpoch),
+            Some(old) => old.clone(),
+            None if !self.unstarted.contains(&key) => return Err(ErrorCode::UnknownTopicOrPartition),
+            None if initial_offset.0 < 0 => return Err(ErrorCode::OffsetNotAvailable),
+            None => new_state(op, initial_offset),
+        };
+
+        // Even an unchanged state is written: its commit proves that this coordinator has not been deposed.
+        let state = SharePartitionState { leader_epoch: leader_epoch.0, ..state };
+        self.store(op, key, state.clone())?;
+        Ok(Outcome::AfterCommit(Response::ShareState(Some(state))))
+    }
+
+    /// Replaces the state, unless it was reset or a later leader has loaded it. Without the latter check:
+    ///
+    /// 1. Leader 2 takes over, and loads a state in which record `x` is available.
+    /// 2. Leader 1 does not know that yet. It stores `x` as accepted, and confirms that to a member.
+    /// 3. Leader 2 delivers `x` again.
+    fn write_state(&mut self, op: &mut Operation, key: Partition, new: SharePartitionState) -> Reply {
+        let old = self.delivery_state(key).filter(|old| old.state_epoch == new.state_epoch);
+        let old = old.ok_or(ErrorCode::FencedStateEpoch)?;
+        let is_fenced = new.leader_epoch < old.leader_epoch;
+        seeded_bug!(op.cx.seeded, ShareWriteNotFenced => let is_fenced = false);
+        if is_fenced {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+
+        // A repeated or overtaken write succeeds too, because the stored state includes it.
+        if new.sequence > old.sequence {
+            self.store(op, key, new)?;
+        }
+        Ok(Outcome::AfterCommit(Response::ShareState(None)))
     }
 
     fn delivery_state(&self, key: Partition) -> Option<&SharePartitionState> {
@@ -106,13 +148,14 @@ impl ShareGroup {
     }
 
     /// Decides where the group starts in subscribed partitions that are new to it. `share.auto.offset.reset`
-    /// applies only to a new topic. In a partition that is added later, `latest` would skip whatever is written
-    /// before the first fetch (KAFKA-20742). Returns whether `unstarted` has changed.
+    /// applies only to a new topic. In a partition that is added later, `latest` would skip whatever is
+    /// written before the first fetch (KAFKA-20742). Returns whether `unstarted` has changed.
     pub(super) fn initialize_partitions(&mut self, op: &mut Operation) -> bool {
         let image = op.cx.image;
         let known = self.known_topics();
-        let topics =
-            Vec::from_iter(self.subscribed_topics().into_iter().filter_map(|it| image.topic_by_name(it)));
+        let subscribed = self.subscribed_topics().into_iter();
+        let topics = Vec::from_iter(subscribed.filter_map(|name| image.topic_by_name(name)));
+
         let mut has_changed = false;
         for topic in topics {
             for key in topic.partitions.keys().map(|index| (topic.id.0, index.0)) {
@@ -126,11 +169,13 @@ impl ShareGroup {
         has_changed
     }
 
+    /// Stores a state without deliveries. Its new state epoch fences the writes for any earlier one.
     fn start_at(&mut self, op: &mut Operation, key: Partition, offset: Offset) {
         let state = new_state(op, offset);
         self.states.entry(key).or_default().replace(op, key, state);
     }
 
+    /// Stores a leader's state, unless the log is stalled or cannot hold it.
     fn store(
         &mut self,
         op: &mut Operation,
@@ -142,43 +187,39 @@ impl ShareGroup {
         if !op.fits_segment(&new) {
             return Err(STATE_TOO_LARGE);
         }
+
         self.states.entry(key).or_default().update(op, key, new);
         Ok(())
     }
 
-    /// The start offsets of the partitions that have one. That includes the added ones that no member has seen yet.
+    /// The start offsets of all but the unstarted partitions.
     pub(crate) fn start_offsets(&self, image: &Image) -> impl Iterator<Item = (Partition, i64)> {
         self.known_partitions(image).filter_map(|at| {
-            let key = (at.topic.0, at.partition.0);
-            let stored = self.delivery_state(key).map(|it| it.start_offset);
-            Some((key, stored.or(self.is_added(key).then_some(0))?))
+            let key = key_of(at);
+            match self.delivery_state(key) {
+                Some(state) => Some((key, state.start_offset)),
+                None if self.is_added(key) => Some((key, 0)),
+                None => None,
+            }
         })
     }
 
-    /// Lists the partitions of the known topics. As in Kafka, an added one is left out until a member subscribes.
+    /// Lists the partitions of the known topics, with `None` for an unstarted one. As in Kafka, an added one
+    /// is left out until a member subscribes.
     pub(crate) fn offsets(&self, image: &Image) -> Vec<(TopicPartition, Option<ShareOffset>)> {
-        let offset = |state: &SharePartitionState| ShareOffset {
-            start_offset: Offset(state.start_offset),
-            settled: state
-                .ranges
-                .iter()
-                .filter(|it| it.settled)
-                .map(|it| it.end_offset - it.first_offset)
-                .sum(),
-            leader_epoch: LeaderEpoch(state.leader_epoch.max(0)),
-        };
-        let partitions =
-            self.known_partitions(image).filter(|at| !self.is_added((at.topic.0, at.partition.0)));
-        partitions.map(|at| (at, self.delivery_state((at.topic.0, at.partition.0)).map(offset))).collect()
+        let partitions = self.known_partitions(image).filter(|at| !self.is_added(key_of(*at)));
+        partitions.map(|at| (at, self.delivery_state(key_of(at)).map(ShareOffset::of))).collect()
     }
 
-    /// Forgets all deliveries, and starts again at the given offsets. -1 stands for `share.auto.offset.reset`.
+    /// Forgets all deliveries, and starts again at the given offsets. -1 stands for
+    /// `share.auto.offset.reset`.
     pub(crate) fn reset(&mut self, op: &mut Operation, offsets: Vec<(TopicPartition, Offset)>) -> Reply {
         self.require_empty()?;
         require_progress(op)?;
+
         let is_any_unstarted = offsets.iter().any(|(_, offset)| offset.0 < 0);
         for (at, offset) in offsets {
-            let key = (at.topic.0, at.partition.0);
+            let key = key_of(at);
             if offset.0 >= 0 {
                 self.start_at(op, key, offset);
                 continue;
@@ -188,29 +229,37 @@ impl ShareGroup {
                 stored.delete(op, key);
             }
         }
+
+        // The group's own record lists the unstarted partitions.
         if is_any_unstarted {
             self.store_metadata(op);
         }
         Ok(Outcome::AfterCommit(Response::Done(())))
     }
 
+    /// DeleteShareGroupOffsets: makes an empty group forget topics. The response has a code for each.
     pub(crate) fn delete_offsets(&mut self, op: &mut Operation, topics: &[TopicId]) -> Reply {
         self.require_empty()?;
-        let stored = self.known_topics();
-        let code = |id: &TopicId| match stored.contains(&id.0) {
-            true => ErrorCode::None,
-            false => ErrorCode::UnknownTopicOrPartition,
+
+        let known = self.known_topics();
+        let code = |id: &TopicId| {
+            if known.contains(&id.0) { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition }
         };
+
         let selected: BTreeSet<Uuid> = topics.iter().map(|id| id.0).collect();
         self.delete_states(op, |id| selected.contains(id));
         Ok(Outcome::AfterCommit(Response::Codes(topics.iter().map(code).collect())))
     }
 
+    /// Deletes the states and the unstarted partitions of the selected topics, which are then no longer
+    /// known.
     pub(crate) fn delete_states(&mut self, op: &mut Operation, of_topic: impl Fn(&Uuid) -> bool) {
         for (key, stored) in self.states.extract_if(.., |(id, _), _| of_topic(id)) {
             stored.delete(op, key);
         }
-        if self.unstarted.extract_if(.., |(id, _)| of_topic(id)).count() > 0 {
+
+        let removed = self.unstarted.extract_if(.., |(id, _)| of_topic(id)).count();
+        if removed > 0 {
             self.store_metadata(op);
         }
     }
@@ -220,12 +269,17 @@ impl ShareGroup {
     }
 }
 
-/// Senders retry, so a log that cannot commit would grow without end.
+fn key_of(at: TopicPartition) -> Partition {
+    (at.topic.0, at.partition.0)
+}
+
+/// Refuses a write while the high watermark is stuck. Senders retry, so the log would grow without end.
 fn require_progress(op: &Operation) -> Result<(), ErrorCode> {
     if op.cx.stalled { Err(ErrorCode::CoordinatorNotAvailable) } else { Ok(()) }
 }
 
-/// The offset of its first record is a state epoch that no earlier state has had, even a deleted one.
+/// A state that no leader has loaded. Its state epoch is the offset that its first record will get, which no
+/// earlier state has had, even a deleted one.
 fn new_state(op: &Operation, start: Offset) -> SharePartitionState {
     SharePartitionState {
         state_epoch: op.cx.next_offset().0,

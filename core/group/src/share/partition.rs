@@ -1,9 +1,20 @@
 //! One share group's state on the leader of one partition, and its exchange with the coordinator.
 //!
+//! The *window* has the state of each record in flight. Its *sequence* rises with every change that must be
+//! stored. A *call* to the coordinator either loads the window, or writes all of it. `leader.rs` runs
+//! [`SharePartition::drive`] after each change, which starts the next call.
+//!
 //! An acknowledgement changes the window at once, and is confirmed when the coordinator has committed that
 //! window or a later one. One call is in flight at a time, so the changes of many members share a write. A
 //! failed write is repeated and never rolled back, because it may have committed. Only a window that is too
 //! large is not sent again: its acknowledgements fail, and deliveries go on, which makes it smaller.
+//!
+//! ```text
+//! Member a acknowledges   sequence 5   The write of 5 starts.
+//! Members b and c do      sequence 7   They wait, because a call is in flight.
+//! 5 is committed                       a is confirmed, and the write of 7 starts.
+//! 7 is committed                       b and c are confirmed.
+//! ```
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +25,10 @@ use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, seed
 use minikafka_wire::consumer_offsets::SharePartitionState;
 
 use super::acknowledgements::Acknowledgements;
+use super::acquisition::{Acquisition, FetchLimits};
+use super::fetched::LogBatch;
 use super::offsets::STATE_TOO_LARGE;
+use super::record_state::Lock;
 use super::settings::ShareSettings;
 use super::window::{ShareCounts, Window};
 
@@ -56,40 +70,57 @@ pub(super) struct Shared<W> {
     /// How long an acknowledgement waits for its write.
     pub(super) write_timeout: Duration,
     pub(super) seeded: Option<SeededBug>,
+    /// The id of the latest call.
     pub(super) last_call: u64,
 }
 
+impl<W> Shared<W> {
+    pub(super) fn complete(&mut self, request: W, code: ErrorCode) {
+        self.outputs.push(ShareOutput::Complete(request, code));
+    }
+}
+
+/// The state of the exchange with the coordinator.
 #[derive(Debug)]
 enum Link {
+    /// A call may start.
     Idle,
+    /// A call is in flight.
     Calling {
         id: u64,
+        /// The sequence that it writes, or `None` for a load.
         written: Option<i64>,
+        /// When it is given up.
         deadline: Mono,
     },
-    BackingOff {
-        until: Mono,
-    },
-    /// A later leader has loaded the state.
+    /// The last call failed.
+    BackingOff { until: Mono },
+    /// A later leader has loaded the state. There are no more calls in this leadership.
     Fenced,
 }
 
+/// An acknowledgement that is applied to the window, and waits to be stored.
 #[derive(Debug)]
 struct Waiter<W> {
+    /// The window's sequence after it.
     sequence: i64,
+    /// When it fails. Its change may still be stored afterwards.
     deadline: Mono,
     request: W,
 }
 
 #[derive(Debug)]
 pub(super) struct SharePartition<W> {
+    /// The epoch since which this broker has led the partition without a gap.
     pub(super) leader_epoch: LeaderEpoch,
-    pub(super) settings: ShareSettings,
+    /// The group's settings as of the last request.
+    settings: ShareSettings,
     /// `None` until the state has been loaded.
     pub(super) window: Option<Window>,
     /// Whether the state was loaded after the last session added the partition. Before that member joined,
     /// the group may have been empty and its offsets reset.
     is_current: bool,
+    /// Identifies the state that the window was loaded from. A reset of the offsets starts another.
     state_epoch: i64,
     /// The highest sequence that the coordinator has committed.
     committed: i64,
@@ -98,7 +129,9 @@ pub(super) struct SharePartition<W> {
     link: Link,
     /// Loads and writes take turns when both are due, so that neither can hold up the other.
     last_call_was_write: bool,
+    /// How long the next failure delays the following call.
     backoff: Duration,
+    /// In the order of their sequences and deadlines.
     waiters: VecDeque<Waiter<W>>,
     /// The mean size of the records last read, which decides how much to read next.
     pub(super) record_bytes: Option<usize>,
@@ -122,17 +155,13 @@ impl<W> SharePartition<W> {
         }
     }
 
-    /// The window, if fetches may acquire from it.
-    pub(super) fn serving(&self) -> Option<&Window> {
-        self.window.as_ref().filter(|_| self.is_current)
-    }
-
+    /// The first offset that a fetch may acquire, or `None` if it must wait for a load or for space.
     pub(super) fn position(&self) -> Option<Offset> {
-        self.serving()?.position(&self.settings)
+        if self.is_current { self.window.as_ref()?.position(&self.settings) } else { None }
     }
 
-    /// Checks the epoch since which the replica has led. If that has changed, the state is loaded again,
-    /// because another broker may have led in between.
+    /// Adopts the settings, and checks the epoch since which the replica has led. If that has risen, the
+    /// state is loaded again, because another broker may have led in between.
     pub(super) fn lead(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -144,6 +173,7 @@ impl<W> SharePartition<W> {
             *self = SharePartition::new(leader_epoch, *settings);
         }
         self.settings = *settings;
+
         let is_deposed = leader_epoch < self.leader_epoch || matches!(self.link, Link::Fenced);
         if is_deposed { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
     }
@@ -153,18 +183,44 @@ impl<W> SharePartition<W> {
         self.unstored().is_none() && self.window.as_ref().and_then(Window::next_expiry).is_none()
     }
 
+    /// The window, if it has a change that the coordinator has neither committed nor refused.
     fn unstored(&self) -> Option<&Window> {
-        self.window.as_ref().filter(|it| it.sequence > self.committed.max(self.refused))
+        self.window.as_ref().filter(|window| window.sequence > self.committed.max(self.refused))
     }
 
     /// Loads the state again before the next fetch.
     pub(super) fn revalidate(&mut self) {
         self.is_current = false;
+        // A load in flight may have read the state before a reset, so it is given up. A backoff ends early.
         if matches!(self.link, Link::Calling { written: None, .. } | Link::BackingOff { .. }) {
             self.link = Link::Idle;
         }
     }
 
+    /// Locks available records of `batches`, which were read at `from`. It gets none while a load is due.
+    pub(super) fn acquire(
+        &mut self,
+        now: Mono,
+        member: &Arc<str>,
+        from: Offset,
+        batches: &[LogBatch],
+        limits: FetchLimits,
+    ) -> Acquisition {
+        let window = match &mut self.window {
+            Some(window) if self.is_current => window,
+            _ => return Acquisition::default(),
+        };
+
+        let offsets: i64 = batches.iter().map(|batch| batch.offsets.end.since(batch.offsets.start)).sum();
+        let bytes: usize = batches.iter().map(|batch| batch.bytes.len()).sum();
+        self.record_bytes = bytes.checked_div(offsets as usize);
+
+        let lock = Lock { member: Arc::clone(member), expires: now.after(self.settings.lock_duration) };
+        window.acquire(&lock, from, batches, limits, &self.settings)
+    }
+
+    /// Applies a member's acknowledgements, and completes `request` once the resulting window is stored. If
+    /// it were confirmed earlier, the next leader could deliver a record that is known to be accepted.
     pub(super) fn acknowledge(
         &mut self,
         now: Mono,
@@ -177,19 +233,29 @@ impl<W> SharePartition<W> {
             window.acknowledge(now, member, acknowledgements, &self.settings, &mut shared.counts)?;
             Ok(window.sequence)
         });
+
         let committed = self.committed;
         seeded_bug!(shared.seeded, ShareConfirmBeforeWrite => let committed = i64::MAX);
         match applied {
-            Ok(sequence) if sequence > committed && sequence == self.refused => {
-                shared.outputs.push(ShareOutput::Complete(request, STATE_TOO_LARGE));
-            }
-            Ok(sequence) if sequence > committed => {
+            Err(code) => shared.complete(request, code),
+            // There is nothing to store, as after a renewal.
+            Ok(sequence) if sequence <= committed => shared.complete(request, ErrorCode::None),
+            // This window will not be sent again, so no write would end the wait.
+            Ok(sequence) if sequence == self.refused => shared.complete(request, STATE_TOO_LARGE),
+            Ok(sequence) => {
+                debug_assert!(
+                    self.waiters.back().is_none_or(|last| last.sequence <= sequence),
+                    "acknowledgements wait in the order of their sequences"
+                );
                 let deadline = now.after(shared.write_timeout);
                 self.waiters.push_back(Waiter { sequence, deadline, request });
             }
-            _ => {
-                shared.outputs.push(ShareOutput::Complete(request, applied.err().unwrap_or(ErrorCode::None)));
-            }
+        }
+    }
+
+    pub(super) fn release_locks_of(&mut self, member: &Arc<str>, counts: &mut ShareCounts) {
+        if let Some(window) = &mut self.window {
+            window.release_where(|lock| lock.member == *member, &self.settings, counts);
         }
     }
 
@@ -200,7 +266,8 @@ impl<W> SharePartition<W> {
         }
     }
 
-    /// Handles the result of a call, which has the state after a load.
+    /// Handles the coordinator's response: the state for a load, and `None` for a write. It is ignored if the
+    /// call has been given up. `epochs` has the first offset of each leader epoch of the log.
     pub(super) fn complete(
         &mut self,
         now: Mono,
@@ -215,8 +282,10 @@ impl<W> SharePartition<W> {
         };
         self.link = Link::Idle;
         let backoff = std::mem::replace(&mut self.backoff, MIN_BACKOFF);
+
         match (result, written) {
             (Ok(_), Some(sequence)) => {
+                debug_assert!(sequence > self.committed, "each write raises the committed sequence");
                 self.committed = sequence;
                 self.complete_waiters(sequence, ErrorCode::None, shared);
             }
@@ -224,16 +293,8 @@ impl<W> SharePartition<W> {
                 self.refused = sequence;
                 self.complete_waiters(sequence, STATE_TOO_LARGE, shared);
             }
-            (Ok(Some(state)), None) => {
-                if self.window.is_none() || state.state_epoch != self.state_epoch {
-                    self.unload(ErrorCode::InvalidRecordState, shared);
-                    self.window.insert(Window::restore(&state)).truncate_to_divergence(epochs);
-                    self.refused = 0;
-                    self.state_epoch = state.state_epoch;
-                    self.committed = state.sequence;
-                }
-                self.is_current = true;
-            }
+            (Ok(Some(state)), None) => self.finish_load(&state, epochs, shared),
+            // The offsets were reset or deleted.
             (Err(ErrorCode::FencedStateEpoch), _) => self.unload(ErrorCode::InvalidRecordState, shared),
             (Err(ErrorCode::FencedLeaderEpoch), _) => {
                 self.unload(ErrorCode::NotLeaderOrFollower, shared);
@@ -246,9 +307,31 @@ impl<W> SharePartition<W> {
         }
     }
 
+    /// Lets fetches go on. A window of the same state epoch is kept, because it has locks and changes that
+    /// the stored state lacks. Any other is replaced.
+    fn finish_load(
+        &mut self,
+        state: &SharePartitionState,
+        epochs: &[(LeaderEpoch, Offset)],
+        shared: &mut Shared<W>,
+    ) {
+        if self.window.is_none() || state.state_epoch != self.state_epoch {
+            self.unload(ErrorCode::InvalidRecordState, shared);
+
+            let mut window = Window::restore(state);
+            window.truncate_to_divergence(epochs);
+            self.window = Some(window);
+            self.refused = 0;
+            self.state_epoch = state.state_epoch;
+            self.committed = state.sequence;
+        }
+        self.is_current = true;
+    }
+
+    /// Completes the acknowledgements that the write of `sequence` included.
     fn complete_waiters(&mut self, sequence: i64, code: ErrorCode, shared: &mut Shared<W>) {
-        while let Some(waiter) = self.waiters.pop_front_if(|it| it.sequence <= sequence) {
-            shared.outputs.push(ShareOutput::Complete(waiter.request, code));
+        while let Some(waiter) = self.waiters.pop_front_if(|waiter| waiter.sequence <= sequence) {
+            shared.complete(waiter.request, code);
         }
     }
 
@@ -256,10 +339,13 @@ impl<W> SharePartition<W> {
     fn unload(&mut self, code: ErrorCode, shared: &mut Shared<W>) {
         self.window = None;
         self.is_current = false;
-        shared.outputs.extend(self.waiters.drain(..).map(|it| ShareOutput::Complete(it.request, code)));
+        for waiter in self.waiters.drain(..) {
+            shared.complete(waiter.request, code);
+        }
     }
 
-    /// Times out waits and starts the next call. Returns when it must run again.
+    /// Times out waits and starts the next call. Returns when it must run again. `is_fetched` says whether a
+    /// session has the partition.
     pub(super) fn drive(
         &mut self,
         now: Mono,
@@ -268,51 +354,112 @@ impl<W> SharePartition<W> {
         is_fetched: bool,
         shared: &mut Shared<W>,
     ) -> Option<Mono> {
-        while let Some(waiter) = self.waiters.pop_front_if(|it| it.deadline <= now) {
-            shared.outputs.push(ShareOutput::Complete(waiter.request, ErrorCode::CoordinatorNotAvailable));
+        while let Some(waiter) = self.waiters.pop_front_if(|waiter| waiter.deadline <= now) {
+            shared.complete(waiter.request, ErrorCode::CoordinatorNotAvailable);
         }
         if self.link_deadline().is_some_and(|deadline| deadline <= now) {
             self.link = Link::Idle;
         }
-        let must_load = is_fetched && !self.is_current;
-        let changed = self.unstored().filter(|_| !(must_load && self.last_call_was_write));
-        if matches!(self.link, Link::Idle) && (must_load || changed.is_some()) {
-            let write = changed.map(|window| {
-                let (start_offset, ranges) = window.snapshot();
-                SharePartitionState {
-                    state_epoch: self.state_epoch,
-                    leader_epoch: self.leader_epoch.0,
-                    sequence: window.sequence,
-                    start_offset: start_offset.0,
-                    ranges,
-                    last_fetched_epoch: window.last_fetched_epoch.map_or(-1, |it| it.0),
-                }
-            });
-            self.last_call_was_write = write.is_some();
-            let keeps_failing = self.backoff == MAX_BACKOFF;
-            shared.last_call += 1;
-            let id = shared.last_call;
-            let written = write.as_ref().map(|it| it.sequence);
-            self.link = Link::Calling { id, written, deadline: now.after(shared.write_timeout) };
-            let group = Arc::clone(group);
-            let leader_epoch = self.leader_epoch;
-            shared.outputs.push(ShareOutput::Call(StateCall {
-                id,
-                group,
-                at,
-                leader_epoch,
-                write,
-                keeps_failing,
-            }));
+
+        if matches!(self.link, Link::Idle) {
+            let must_load = is_fetched && !self.is_current;
+            let load_goes_first = must_load && self.last_call_was_write;
+            let write = if load_goes_first { None } else { self.state_to_write() };
+            if must_load || write.is_some() {
+                self.start_call(now, group, at, write, shared);
+            }
         }
-        let expiry = self.window.as_ref().and_then(Window::next_expiry);
-        [expiry, self.link_deadline(), self.waiters.front().map(|it| it.deadline)].into_iter().flatten().min()
+
+        let lock_expiry = self.window.as_ref().and_then(Window::next_expiry);
+        let waiter_deadline = self.waiters.front().map(|waiter| waiter.deadline);
+        [lock_expiry, self.link_deadline(), waiter_deadline].into_iter().flatten().min()
     }
 
+    /// The entire window in its stored form, if it has a change to store.
+    fn state_to_write(&self) -> Option<SharePartitionState> {
+        let window = self.unstored()?;
+        let (start_offset, ranges) = window.snapshot();
+        Some(SharePartitionState {
+            state_epoch: self.state_epoch,
+            leader_epoch: self.leader_epoch.0,
+            sequence: window.sequence,
+            start_offset: start_offset.0,
+            ranges,
+            last_fetched_epoch: window.last_fetched_epoch.map_or(-1, |epoch| epoch.0),
+        })
+    }
+
+    /// Starts a write of this state, or a load if there is none.
+    fn start_call(
+        &mut self,
+        now: Mono,
+        group: &Arc<str>,
+        at: TopicPartition,
+        write: Option<SharePartitionState>,
+        shared: &mut Shared<W>,
+    ) {
+        shared.last_call += 1;
+        let id = shared.last_call;
+        let written = write.as_ref().map(|state| state.sequence);
+        self.link = Link::Calling { id, written, deadline: now.after(shared.write_timeout) };
+        self.last_call_was_write = write.is_some();
+
+        shared.outputs.push(ShareOutput::Call(StateCall {
+            id,
+            group: Arc::clone(group),
+            at,
+            leader_epoch: self.leader_epoch,
+            write,
+            keeps_failing: self.backoff == MAX_BACKOFF,
+        }));
+    }
+
+    /// Checks that the window, the call in flight and the waiting acknowledgements agree.
+    pub(super) fn assert_invariants(&self) {
+        let Some(window) = &self.window else {
+            let is_writing = matches!(self.link, Link::Calling { written: Some(_), .. });
+            debug_assert!(!self.is_current, "only a loaded partition serves fetches");
+            debug_assert!(self.waiters.is_empty() && !is_writing, "no wait or write outlives its window");
+            return;
+        };
+
+        debug_assert!(!matches!(self.link, Link::Fenced), "a fenced leader has no window");
+        debug_assert!(self.committed <= window.sequence, "the window includes every committed change");
+        debug_assert!(
+            self.waiters.front().is_none_or(|first| first.sequence > self.committed),
+            "an acknowledgement waits only for an uncommitted change"
+        );
+    }
+
+    /// When the call in flight times out, or the backoff ends.
     fn link_deadline(&self) -> Option<Mono> {
         match self.link {
             Link::Calling { deadline, .. } | Link::BackingOff { until: deadline } => Some(deadline),
             Link::Idle | Link::Fenced => None,
         }
+    }
+}
+
+#[cfg(test)]
+#[cfg(debug_assertions)]
+mod tests {
+    use super::super::settings::StartAt;
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "a fenced leader has no window")]
+    fn a_window_on_a_fenced_leader_is_noticed() {
+        let settings = ShareSettings {
+            start_at: StartAt::Latest,
+            read_committed: false,
+            lock_duration: Duration::from_secs(30),
+            delivery_limit: 5,
+            max_locks: 100,
+            may_renew: true,
+        };
+        let mut partition = SharePartition::<()>::new(LeaderEpoch(0), settings);
+        partition.window = Some(Window::restore(&SharePartitionState::default()));
+        partition.link = Link::Fenced;
+        partition.assert_invariants();
     }
 }

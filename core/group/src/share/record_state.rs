@@ -13,8 +13,9 @@ use minikafka_model::Mono;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RecordState {
+    /// A fetch may acquire it.
     Available(Deliveries),
-    /// The deliveries include the present one.
+    /// One member holds it. The deliveries include the present one.
     Acquired(Deliveries, Lock),
     /// Accepted, rejected or archived. It is not delivered again.
     Settled,
@@ -107,6 +108,7 @@ impl Deliveries {
         if self.count < suspicious_from {
             return None;
         }
+
         let is_last = self.next().count >= delivery_limit;
         let halvings = self.count - suspicious_from + 1;
         Some(if is_last { 1 } else { (self.first_size >> halvings).max(1) })

@@ -1,4 +1,14 @@
 //! The state of each offset of a window, kept as spans of consecutive offsets in the same state.
+//!
+//! The window is the offsets of a partition that a share group has in flight. Members mostly acknowledge
+//! entire ranges, so few spans describe many records. To change some offsets, `window.rs` splits the spans at
+//! both ends, changes those in between, and tidies up:
+//!
+//! ```text
+//! before          | 10..20 acquired                  |
+//! accept 10..15   | 10..15 settled | 15..20 acquired |
+//! tidy                             | 15..20 acquired |
+//! ```
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -37,6 +47,7 @@ impl Span {
 pub(super) struct Spans {
     start: Offset,
     end: Offset,
+    /// Each span under its first offset.
     by_first: BTreeMap<Offset, Span>,
 }
 
@@ -74,6 +85,7 @@ impl Spans {
         self.by_first.range_mut(offsets.start..offsets.end.max(offsets.start)).map(|(_, span)| span)
     }
 
+    /// Makes `at` the first offset of a span, if it is inside one.
     fn split_at(&mut self, at: Offset) {
         if let Some((_, span)) = self.by_first.range_mut(..at).next_back()
             && span.end > at
@@ -100,6 +112,7 @@ impl Spans {
         if start == self.start && end == self.end {
             return false;
         }
+
         let by_first = self.split(start..end).map(|span| (span.first, span.clone())).collect();
         *self = Spans { start, end, by_first };
         true
@@ -119,6 +132,7 @@ impl Spans {
         // Joining would hide a hole.
         self.assert_contiguous();
         self.advance_start();
+
         let mut joined: Vec<Span> = Vec::with_capacity(self.by_first.len());
         for span in std::mem::take(&mut self.by_first).into_values() {
             match joined.last_mut() {
@@ -129,7 +143,8 @@ impl Spans {
         self.by_first = joined.into_iter().map(|span| (span.first, span)).collect();
     }
 
-    /// Only this file sets offsets, and each method keeps this true for any arguments.
+    /// Checks that each offset has exactly one span. Only this file sets offsets, and each method keeps this
+    /// true for any arguments.
     fn assert_contiguous(&self) {
         let mut next = self.start;
         for span in self.iter() {
@@ -148,7 +163,8 @@ mod tests {
     #[test]
     fn any_bounds_leave_contiguous_spans_with_an_unsettled_start() {
         let range = |start, end| Offset(start)..Offset(end);
-        // Of the offsets 10..20, those in 12..15 are settled. The bounds, what remains, and in how many spans.
+        // Of the offsets 10..20, those in 12..15 are settled. The bounds, what remains, and in how many
+        // spans.
         let cases = [
             (range(0, 30), range(10, 20), 3),
             (range(11, 14), range(11, 14), 2),

@@ -1,7 +1,18 @@
 //! The records that hold one partition's delivery state: a snapshot, and the updates that follow it.
 //!
-//! The nth update after a snapshot has slot n in its key. Compaction therefore keeps every update that is still
-//! needed, and the number of keys is bounded, because the updates after the next snapshot use the slots again.
+//! A share group's state lists ranges of offsets that are settled (never to be delivered again) or have a
+//! delivery count. The partition's leader always sends all of them. To keep the log small, the coordinator
+//! writes an *update* where it can, which has only the ranges that have changed.
+//!
+//! The nth update after a snapshot has slot n in its key. Compaction therefore keeps every update that is
+//! still needed, and the number of keys is bounded, because the updates after the next snapshot use the slots
+//! again.
+//!
+//! ```text
+//! written     snapshot  slot 0  slot 1  slot 2  snapshot  slot 0
+//! compacted                     slot 1  slot 2  snapshot  slot 0
+//! applied                                       snapshot  slot 0
+//! ```
 
 use std::collections::BTreeMap;
 
@@ -17,32 +28,51 @@ const MAX_UPDATES: i16 = 500;
 const RECORD_OVERHEAD: usize = 8;
 /// A snapshot is due when the updates are this many times as large.
 const UPDATES_TO_SNAPSHOT_RATIO: usize = 16;
+/// An update above this size is deleted when a snapshot supersedes it.
+const LARGE_UPDATE: usize = 2 * RECORD_OVERHEAD;
 
-/// Whether offsets are settled, and their delivery count.
-type Delivery = (bool, i16);
-const UNDELIVERED: Delivery = (false, 0);
+/// What a range says of each of its offsets.
+#[derive(Clone, Copy, PartialEq)]
+struct Delivery {
+    settled: bool,
+    count: i16,
+}
+
+/// A snapshot leaves such offsets out. An update lists them, to erase what an earlier record said.
+const UNDELIVERED: Delivery = Delivery { settled: false, count: 0 };
+
+impl Delivery {
+    fn of(range: &DeliveryRange) -> Delivery {
+        Delivery { settled: range.settled, count: range.delivery_count }
+    }
+}
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct StoredState {
+    /// The snapshot with all updates applied.
     pub(crate) state: SharePartitionState,
     /// The size of the latest record of each slot, even if a snapshot has superseded it.
     slots: BTreeMap<i16, usize>,
+    /// The slot of the next update. Those below it follow the latest snapshot.
     next_slot: i16,
 }
 
 impl StoredState {
     /// Stores a later version of the state, as an update if that is worthwhile and every broker can read it.
     pub(super) fn update(&mut self, op: &mut Operation, key: Partition, new: SharePartitionState) {
-        let ranges = combine(&self.state.ranges, &new.ranges, new.start_offset, |old, new| {
-            (old != new).then(|| new.unwrap_or(UNDELIVERED))
-        });
+        let ranges = changed_ranges(&self.state, &new);
         let size = ranges.len() + RECORD_OVERHEAD;
-        let earlier: usize = self.slots.range(..self.next_slot).map(|(_, size)| size).sum();
-        let is_worthwhile = 2 * ranges.len() < new.ranges.len()
-            && earlier + size <= UPDATES_TO_SNAPSHOT_RATIO * new.ranges.len();
-        if !is_worthwhile || self.next_slot >= MAX_UPDATES || !op.cx.image.share_updates_enabled() {
-            return self.replace(op, key, new);
+        let earlier_updates: usize = self.slots.range(..self.next_slot).map(|(_, size)| size).sum();
+
+        let saves_half = 2 * ranges.len() < new.ranges.len();
+        let is_snapshot_due = self.next_slot >= MAX_UPDATES
+            || earlier_updates + size > UPDATES_TO_SNAPSHOT_RATIO * new.ranges.len();
+        if !saves_half || is_snapshot_due || !op.cx.image.share_updates_enabled() {
+            self.replace(op, key, new);
+            return;
         }
+
+        debug_assert_eq!(new.state_epoch, self.state.state_epoch, "a state epoch begins with a snapshot");
         op.write(Key::ShareUpdate(key, self.next_slot), &SharePartitionState { ranges, ..new });
         self.slots.insert(self.next_slot, size);
         self.next_slot += 1;
@@ -52,16 +82,19 @@ impl StoredState {
     /// Stores a snapshot. Large updates are deleted, because their slots may never be used again.
     pub(super) fn replace(&mut self, op: &mut Operation, key: Partition, new: SharePartitionState) {
         op.write(Key::SharePartition(key), &new);
-        for (slot, _) in self.slots.extract_if(.., |_, size| *size > 2 * RECORD_OVERHEAD) {
+        for (slot, _) in self.slots.extract_if(.., |_, size| *size > LARGE_UPDATE) {
             op.tombstone(Key::ShareUpdate(key, slot));
         }
         self.next_slot = 0;
         self.state = new;
     }
 
-    /// The tombstones may take several batches. If only the first ones commit, an earlier state remains.
+    /// Deletes all records, from the last update back to the snapshot. The tombstones may take several
+    /// batches. If only the first ones commit, what remains is then a state that once existed.
     pub(super) fn delete(self, op: &mut Operation, key: Partition) {
-        self.slots.keys().rev().for_each(|slot| op.tombstone(Key::ShareUpdate(key, *slot)));
+        for slot in self.slots.keys().rev() {
+            op.tombstone(Key::ShareUpdate(key, *slot));
+        }
         op.tombstone(Key::SharePartition(key));
     }
 }
@@ -72,6 +105,7 @@ pub(crate) struct StateRecords {
     snapshot: Option<SharePartitionState>,
     /// The updates that follow the snapshot in the log, by slot.
     updates: BTreeMap<i16, SharePartitionState>,
+    /// The size of each slot's record. Superseded ones stay listed, so that they can be deleted later.
     slots: BTreeMap<i16, usize>,
 }
 
@@ -91,19 +125,35 @@ impl StateRecords {
         self.updates.remove(&slot);
     }
 
+    /// Applies the updates to the snapshot. Without a snapshot there is no state.
     pub(crate) fn assemble(self) -> Option<StoredState> {
         let next_slot = self.updates.keys().next_back().map_or(0, |slot| slot.saturating_add(1));
-        let state = self.updates.into_values().fold(self.snapshot?, |state, update| {
-            let ranges = combine(&state.ranges, &update.ranges, update.start_offset, |old, new| {
-                new.or(old).filter(|it| *it != UNDELIVERED)
-            });
-            SharePartitionState { ranges, ..update }
-        });
+        let mut state = self.snapshot?;
+        for update in self.updates.values() {
+            state = apply_update(&state, update);
+        }
         Some(StoredState { state, slots: self.slots, next_slot })
     }
 }
 
-/// Gives each offset from `start` on what `select` makes of its entries in two ascending lists.
+/// The ranges of the update that leads from `old` to `new`.
+fn changed_ranges(old: &SharePartitionState, new: &SharePartitionState) -> Vec<DeliveryRange> {
+    combine(&old.ranges, &new.ranges, new.start_offset, |before, after| {
+        if before == after { None } else { Some(after.unwrap_or(UNDELIVERED)) }
+    })
+}
+
+/// The state after an update. Offsets that the update does not list stay as they were.
+fn apply_update(state: &SharePartitionState, update: &SharePartitionState) -> SharePartitionState {
+    let ranges = combine(&state.ranges, &update.ranges, update.start_offset, |before, changed| {
+        changed.or(before).filter(|delivery| *delivery != UNDELIVERED)
+    });
+    SharePartitionState { ranges, ..*update }
+}
+
+/// Merges two ascending lists of ranges, from the offset `start` on. For each stretch in which neither list
+/// changes, `select` gets what each says of it, and returns what the result says. Equal neighbours are
+/// joined.
 fn combine(
     mut old: &[DeliveryRange],
     mut new: &[DeliveryRange],
@@ -116,11 +166,12 @@ fn combine(
         let (in_old, old_end) = seek(&mut old, first_offset);
         let (in_new, new_end) = seek(&mut new, first_offset);
         let end_offset = old_end.min(new_end);
-        if let Some((settled, delivery_count)) = select(in_old, in_new) {
-            let continued = combined.last_mut().filter(|last| {
-                (last.end_offset, last.settled, last.delivery_count)
-                    == (first_offset, settled, delivery_count)
-            });
+
+        if let Some(delivery) = select(in_old, in_new) {
+            let Delivery { settled, count: delivery_count } = delivery;
+            let continued = combined
+                .last_mut()
+                .filter(|last| last.end_offset == first_offset && Delivery::of(last) == delivery);
             match continued {
                 Some(last) => last.end_offset = end_offset,
                 None => combined.push(DeliveryRange { first_offset, end_offset, settled, delivery_count }),
@@ -131,14 +182,14 @@ fn combine(
     combined
 }
 
-/// Drops the ranges below `offset`. Returns its entry, and the next offset that may have another.
+/// Drops the ranges below `offset`. Returns what the list says of that offset, and up to where it says so.
 fn seek(ranges: &mut &[DeliveryRange], offset: i64) -> (Option<Delivery>, i64) {
     loop {
         match *ranges {
             [] => return (None, i64::MAX),
             [range, rest @ ..] if range.end_offset <= offset => *ranges = rest,
             [range, ..] if offset < range.first_offset => return (None, range.first_offset),
-            [range, ..] => return (Some((range.settled, range.delivery_count)), range.end_offset),
+            [range, ..] => return (Some(Delivery::of(range)), range.end_offset),
         }
     }
 }

@@ -5,11 +5,13 @@
 //!   settled  | acquired | settled | available | acquired | settled  |  never delivered
 //! ```
 //!
-//! A fetch acquires available records. An acknowledgement settles or releases them, and so does the expiry of
-//! their lock. A record that is released at the delivery limit is settled too.
+//! A *settled* record is never delivered again. A fetch acquires available records, and an acknowledgement
+//! settles or releases them. The expiry of their lock releases them too. A record that is released at the
+//! delivery limit is settled. Consecutive offsets in the same state are kept as one *span*.
 //!
-//! `record_state` decides what becomes of a record, and `acquisition` how many a fetch takes. This file applies
-//! both to the offsets, and notes which changes must be stored.
+//! `record_state` decides what becomes of a record, and `acquisition` how many a fetch takes. This file
+//! applies both to the offsets, and notes which changes must be stored. `partition.rs` owns the window, and
+//! stores it.
 
 use std::ops::Range;
 
@@ -47,6 +49,8 @@ pub(super) struct Window {
 }
 
 impl Window {
+    /// Builds the window of a stored state. It has no locks, and the offsets between the stored ranges count
+    /// as never delivered.
     pub(super) fn restore(state: &SharePartitionState) -> Window {
         let mut spans = Spans::empty_at(Offset(state.start_offset));
         for range in &state.ranges {
@@ -57,12 +61,14 @@ impl Window {
                 if range.settled {
                     span.state = RecordState::Settled;
                 } else if let RecordState::Available(deliveries) = &mut span.state {
+                    // The size of the first delivery is not stored, so that of the range stands in for it.
                     *deliveries = Deliveries { count: range.delivery_count, first_size: end.since(first) };
                 }
             }
         }
         spans.tidy();
-        let last_fetched_epoch = Some(LeaderEpoch(state.last_fetched_epoch)).filter(|it| it.0 >= 0);
+
+        let last_fetched_epoch = Some(LeaderEpoch(state.last_fetched_epoch)).filter(|epoch| epoch.0 >= 0);
         Window { spans, sequence: state.sequence, last_fetched_epoch }
     }
 
@@ -74,10 +80,10 @@ impl Window {
             settled: span.state == RecordState::Settled,
             delivery_count: span.state.stored_count(),
         });
-        (self.spans.start(), ranges.filter(|it| it.settled || it.delivery_count > 0).collect())
+        (self.spans.start(), ranges.filter(|range| range.settled || range.delivery_count > 0).collect())
     }
 
-    /// The first offset that a fetch may acquire, or `None` while the oldest lock is too far behind.
+    /// The first offset that a fetch may acquire, or `None` if the window is full and has nothing available.
     pub(super) fn position(&self, settings: &ShareSettings) -> Option<Offset> {
         match self.spans.iter().find(|span| span.state.is_available()) {
             Some(span) => Some(span.offsets().start),
@@ -85,11 +91,14 @@ impl Window {
         }
     }
 
+    /// When the first lock expires, or `None` if there are no locks.
     pub(super) fn next_expiry(&self) -> Option<Mono> {
         self.spans.iter().filter_map(|span| span.state.lock()).map(|lock| lock.expires).min()
     }
 
-    /// Locks available records of `batches`, which were read at `from`.
+    /// Locks available records of `batches`, which were read at `from`. On the way it settles the offsets
+    /// that have nothing to deliver, because no member would acknowledge them and the start could never pass
+    /// them.
     pub(super) fn acquire(
         &mut self,
         lock: &Lock,
@@ -103,39 +112,60 @@ impl Window {
         let mut next = from;
         for batch in batches {
             self.last_fetched_epoch = self.last_fetched_epoch.max(batch.leader_epoch);
-            // Compaction has removed the records between two batches.
-            self.archive(next..if batch.is_deliverable { batch.offsets.start } else { batch.offsets.end });
+
+            // Compaction has removed the records between two batches. Markers and aborted records are skipped
+            // too.
+            let skipped_end = if batch.is_deliverable { batch.offsets.start } else { batch.offsets.end };
+            self.archive(next..skipped_end);
             next = batch.offsets.end;
             if !batch.is_deliverable {
                 continue;
             }
+
             if budget.is_spent() || !self.admit(batch, settings) {
                 break;
             }
             let before = acquired.count;
-            for (first, offer) in self.offers(batch, settings) {
-                let Grant::Take { records, rest } = budget.grant(offer, limits.is_exact) else {
-                    budget = budget.spent();
-                    break;
-                };
-                budget = rest;
-                let offsets = first..first.plus(records);
-                for span in self.spans.split(offsets.clone()) {
-                    span.apply(Event::Acquire(lock));
-                }
-                acquired.add(offsets, offer.delivery_count, limits.batch_size);
-            }
+            let offers = self.offers(batch, settings);
+            budget = self.lock_offers(offers, lock, budget, limits, &mut acquired);
             if acquired.count > before {
                 acquired.batches.push(batch.bytes.clone());
             }
         }
+
         acquired.is_isolated = budget.is_isolated();
         self.note_first_deliveries(&acquired);
         self.spans.tidy();
         acquired
     }
 
-    /// Extends a window that has space over `batch`. Returns false if it is full and ends before the batch.
+    /// Locks as many of the offered records as the budget grants, and returns what is left of it.
+    fn lock_offers(
+        &mut self,
+        offers: Vec<(Offset, Offer)>,
+        lock: &Lock,
+        mut budget: Budget,
+        limits: FetchLimits,
+        acquired: &mut Acquisition,
+    ) -> Budget {
+        for (first, offer) in offers {
+            let Grant::Take { records, rest } = budget.grant(offer, limits.is_exact) else {
+                return budget.spent();
+            };
+            debug_assert!((1..=offer.records).contains(&records), "a fetch takes only offered records");
+            budget = rest;
+
+            let offsets = first..first.plus(records);
+            for span in self.spans.split(offsets.clone()) {
+                span.apply(Event::Acquire(lock));
+            }
+            acquired.add(offsets, offer.delivery_count, limits.batch_size);
+        }
+        budget
+    }
+
+    /// Extends the window over `batch`, if it has any space. One batch may thus take it beyond `max_locks`,
+    /// up to a fixed limit. Returns false if the window is full and ends before the batch.
     fn admit(&mut self, batch: &LogBatch, settings: &ShareSettings) -> bool {
         if !self.has_space(settings) {
             return batch.offsets.start < self.spans.end();
@@ -144,6 +174,7 @@ impl Window {
         true
     }
 
+    /// The limit counts every offset of the window, locked or not. One slow record can therefore fill it.
     fn has_space(&self, settings: &ShareSettings) -> bool {
         self.spans.end().since(self.spans.start()) < settings.max_locks
     }
@@ -164,9 +195,12 @@ impl Window {
         offers
     }
 
+    /// Remembers in how large a range each record was first delivered. If it keeps failing, its later
+    /// deliveries get a fraction of that size.
+    ///
     /// A range may continue over several batches, so its size is known only at the end of the fetch.
     fn note_first_deliveries(&mut self, acquired: &Acquisition) {
-        for range in acquired.ranges.iter().filter(|it| it.delivery_count == 1) {
+        for range in acquired.ranges.iter().filter(|range| range.delivery_count == 1) {
             let first = Offset(range.first_offset);
             let end = Offset(range.last_offset).next();
             for span in self.spans.split(first..end) {
@@ -180,9 +214,11 @@ impl Window {
 
     /// Settles offsets without a record to deliver. A member that holds some keeps them.
     fn archive(&mut self, offsets: Range<Offset>) {
+        // Extending the window across a gap would admit the records in that gap without a limit.
         if offsets.is_empty() || offsets.start > self.spans.end() {
             return;
         }
+
         self.spans.extend_to(offsets.end);
         let mut must_store = false;
         for span in self.spans.split(offsets).filter(|span| span.state.is_available()) {
@@ -192,6 +228,8 @@ impl Window {
         if must_store {
             self.sequence += 1;
         }
+
+        // This makes space for the next batch of the same fetch.
         self.spans.advance_start();
     }
 
@@ -207,6 +245,7 @@ impl Window {
         for run in acknowledgements.runs() {
             self.check_run(run, member, settings)?;
         }
+
         // The runs do not overlap, so none ends a lock that a later one needs.
         let mut must_store = false;
         for run in acknowledgements.runs() {
@@ -224,6 +263,7 @@ impl Window {
                 }
             }
         }
+
         if must_store {
             self.sequence += 1;
         }
@@ -240,6 +280,7 @@ impl Window {
         if run.offsets.end > self.spans.end() {
             return Err(ErrorCode::InvalidRequest);
         }
+
         let is_held = |span: &Span| span.state.lock().is_some_and(|lock| *lock.member == *member);
         let holds_all = self.spans.overlapping(run.offsets.clone()).all(is_held);
         let is_enabled = run.kind != AcknowledgeType::Renew || settings.may_renew;
@@ -260,6 +301,7 @@ impl Window {
                 release(span, settings, counts);
             }
         }
+
         if released > 0 {
             self.sequence += 1;
             self.spans.tidy();
@@ -275,6 +317,8 @@ impl Window {
         if let Some((_, divergence)) = later {
             self.fit(Offset(0)..*divergence);
         }
+
+        // The next leader compares its log with the epoch that this log has at the end of the window.
         if let Some((epoch, _)) = epochs.iter().rfind(|(_, first)| *first < self.spans.end()) {
             // A group that has just started or was reset has yet to store an epoch.
             if self.last_fetched_epoch.is_none() {
@@ -294,6 +338,7 @@ impl Window {
     }
 }
 
+/// Makes locked records available again, or settles them if they have reached the delivery limit.
 fn release(span: &mut Span, settings: &ShareSettings, counts: &mut ShareCounts) {
     span.apply(Event::Release { delivery_limit: settings.delivery_limit });
     if span.state == RecordState::Settled {
