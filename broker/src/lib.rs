@@ -6,8 +6,9 @@
 //!
 //! # One write with `acks=all`
 //!
-//! 1. `kafka/connection.rs` reads the Produce request, and `kafka/dispatch.rs` routes it to
-//!    `kafka/handlers/produce/`, which validates its batch.
+//! 1. `kafka/listener.rs` has given the producer's connection a task. There `kafka/connection.rs` reads the
+//!    Produce request, and `kafka/dispatch.rs` routes it to `kafka/handlers/produce/`, which authorizes and
+//!    validates its batch.
 //! 2. `replica_manager/append.rs` locks the replica (`partition.rs`) and appends the batch. The write then
 //!    waits in `replica_manager/purgatory.rs`.
 //! 3. `rpc/stream.rs` sends the batch to the followers, in response to their fetches.
@@ -15,9 +16,12 @@
 //! 5. Once all in-sync replicas have done so, the leader's high watermark passes the batch, and
 //!    `replica_manager/effects.rs` completes the write.
 //! 6. `kafka/response_writer.rs` sends the response, in request order.
+//! 7. The new high watermark also wakes the consumers that wait in `kafka/handlers/fetch/`
+//!    (`replica_manager/watcher.rs`), and `replica_manager/read.rs` reads the batch for them.
 //!
-//! Read `replica_manager/append.rs` first. `docs/guide/1-one-write.md` explains this path, and
-//! `docs/guide/8-fetcher-threads.md` the follower's side.
+//! Read `replica_manager/append.rs` first. `kafka/mod.rs` follows the request from the socket to its handler
+//! and back. `docs/guide/1-one-write.md` explains this path, and `docs/guide/8-fetcher-threads.md` the
+//! follower's side.
 //!
 //! # Layers
 //!

@@ -1,4 +1,8 @@
 //! Validates the batches of one Produce request within its budget for decompression.
+//!
+//! Checking a batch's records means decompressing them, and a few bytes can expand to gigabytes. So a request
+//! has two budgets. Within the small one, batches are checked *inline*, on the network thread. The others are
+//! checked on the blocking pool, and fail once the large budget is used up.
 
 use bytes::Bytes;
 use minikafka_model::WallMs;
@@ -25,8 +29,10 @@ pub(super) struct OverBudget(usize);
 
 #[derive(Debug)]
 pub(super) struct BatchBudget {
+    /// What the request may decompress on the blocking pool, and how much of that remains.
     total: usize,
     left: usize,
+    /// What it may still decompress or compress on the network thread.
     inline_left: usize,
 }
 
@@ -46,16 +52,23 @@ impl BatchBudget {
     ) -> Option<Validated> {
         let codec = BatchHeader::parse(records).ok().and_then(|header| header.compression().ok());
         let codec = codec.unwrap_or(CompressionType::None);
+        // Set if the topic's `compression.type` requires another codec than the producer's.
         let target = rules.compression.filter(|target| target.codec != codec);
-        if codec == CompressionType::None && target.is_none() {
+        let needs_no_codec = codec == CompressionType::None && target.is_none();
+        if needs_no_codec {
             return Some(check(std::mem::take(records), rules, now, &mut self.inline_left));
         }
-        if records.len() > MAX_INLINE_PACKED_BYTES.min(self.inline_left) || target.is_some_and(is_slow) {
+
+        let is_too_large = records.len() > MAX_INLINE_PACKED_BYTES.min(self.inline_left);
+        if is_too_large || target.is_some_and(is_slow) {
             return None;
         }
         if codec == CompressionType::None {
+            // `check` subtracts only what it decompresses, and this batch is about to be compressed.
             self.inline_left -= records.len();
         }
+
+        // Only an attempt shows the decompressed size, so `records` keeps the batch for a second one.
         match check(records.clone(), rules, now, &mut self.inline_left) {
             Err(refusal) if refusal.is_over_budget() => None,
             validated => {
@@ -84,6 +97,7 @@ fn check(records: Bytes, rules: &CheckRules, now: WallMs, budget: &mut usize) ->
     Batch::<Received>::from_client(records)?.check_within(rules, now, budget)
 }
 
+/// Whether compressing even a small batch this way takes too long for a network thread.
 fn is_slow(target: Compression) -> bool {
     match target.codec {
         CompressionType::Gzip => true,

@@ -2,6 +2,10 @@
 //!
 //! The frame is private to this module and decoding requires [`Authorize`], so an API that declares no
 //! permissions does not compile.
+//!
+//! If only some items of a request are denied, authorization removes them, so the handler never sees them. An
+//! *amendment* then changes the handler's response: it adds their errors, or hides what the client may not
+//! see.
 
 use futures::FutureExt;
 use minikafka_wire::RequestFrame;
@@ -46,7 +50,7 @@ impl<R: Authorize> Call<'_, R> {
         self.run(|request, responder, amendment| responder.now(&amended(handler(request), amendment)))
     }
 
-    /// Runs an asynchronous handler as [`Responder::later`] does.
+    /// Runs a handler that returns a future. That is first polled when all earlier responses are ready.
     pub(super) fn later<F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, CloseReason>
     where
         F: Future<Output = R::Response> + Send + 'static,
@@ -56,7 +60,7 @@ impl<R: Authorize> Call<'_, R> {
         })
     }
 
-    /// Runs an asynchronous handler as [`Responder::when_ready`] does.
+    /// Runs a handler that returns a future, and polls that at once in case it need not wait.
     pub(super) fn when_ready<F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, CloseReason>
     where
         F: Future<Output = R::Response> + Send + 'static,
@@ -78,7 +82,7 @@ impl<R: Authorize> Call<'_, R> {
         })
     }
 
-    /// Runs a handler that encodes its own reply.
+    /// Runs a handler that encodes its own reply. Its API must never be authorized with an amendment.
     pub(super) fn reply<T: From<Reply>>(
         self,
         handler: impl FnOnce(R, Responder) -> Result<T, CloseReason>,
@@ -89,6 +93,7 @@ impl<R: Authorize> Call<'_, R> {
         })
     }
 
+    /// Authorizes the request, and runs the handler unless all of it is denied. Super users skip the check.
     fn run<T: From<Reply>>(
         mut self,
         handler: impl FnOnce(R, Responder, Option<Amendment<R::Response>>) -> Result<T, CloseReason>,

@@ -17,7 +17,8 @@ use crate::diagnostics::{Activity, Clients};
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
-/// Identifies a client in log lines and events.
+/// Who the client is, and what its connection keeps from one request to the next. Handlers receive it, and it
+/// names the client in log lines and events.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     pub(crate) address: SocketAddr,
@@ -25,11 +26,15 @@ pub(crate) struct Client {
     pub(crate) listener: Arc<str>,
     /// The software name and version from ApiVersions v3 or later.
     pub(crate) software: Option<(String, String)>,
+    /// Whether it is a nearby librdkafka, which gets smaller Fetch responses.
     pub(crate) link: LibrdkafkaLink,
     /// The authenticated identity, such as `User:alice`.
     pub(crate) principal: Arc<str>,
+    /// Moves the connection off its network thread for expensive work.
     pub(crate) offload: Offload,
+    /// Whether the connection has responded to all earlier requests.
     pub(crate) turn: Turn,
+    /// What the diagnostics record about this client.
     pub(crate) activity: Activity,
     /// Whether the principal is final.
     pub(crate) handshakes_done: bool,
@@ -37,22 +42,24 @@ pub(crate) struct Client {
     pub(crate) throttler: Option<Arc<Throttler>>,
     /// Set by the first request of a share session.
     pub(crate) share_connection: Option<Arc<ShareConnection>>,
+    /// The partitions of its last fetches, so that the next one can skip those that have not changed.
     pub(crate) watched: WatchedByConnection,
+    /// Which partitions have waited longest while its fetches are shortened.
     pub(crate) read_order: ReadOrderOfConnection,
 }
 
 impl Client {
+    /// The client of a new connection, before any handshake.
     pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>, offload: Offload) -> Client {
-        let (principal, activity) = (ANONYMOUS.into(), Activity::default());
         Client {
             address,
             listener,
             software: None,
             link: LibrdkafkaLink::default(),
-            principal,
+            principal: ANONYMOUS.into(),
             offload,
             turn: Turn::default(),
-            activity,
+            activity: Activity::default(),
             handshakes_done: false,
             throttler: None,
             share_connection: None,

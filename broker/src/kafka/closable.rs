@@ -1,5 +1,5 @@
-//! A stream that another thread can close while its task hangs in a disk operation. The client would otherwise
-//! wait for its own timeout, with its requests for all other partitions queued behind.
+//! A stream that another thread can close while its task hangs in a disk operation. The client would
+//! otherwise wait for its own timeout, with its requests for all other partitions queued behind.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -23,6 +23,7 @@ impl<S: Unpin> Closable<S> {
         Closable(Arc::new(Mutex::new(Some(stream))))
     }
 
+    /// Drops the stream, which closes its socket. Later reads and writes fail.
     pub(super) fn close(&self) {
         *self.0.lock() = None;
     }

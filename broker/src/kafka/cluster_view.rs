@@ -1,10 +1,11 @@
 //! Looks up brokers, topics and leaders for a client of one listener.
 
+use std::sync::Arc;
+
 use minikafka_metadata::{BrokerRegistration, Image, Listener, TopicImage};
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
 use minikafka_wire::metadata::MetadataBroker;
 use rand::seq::IteratorRandom;
-use std::sync::Arc;
 
 use super::reply::CloseReason;
 
@@ -36,8 +37,8 @@ impl<'a> ClusterView<'a> {
     /// The brokers for a Metadata response.
     ///
     /// # Errors
-    /// All are fenced. After an empty list, librdkafka drops every broker that it knows, and never returns to its
-    /// bootstrap servers.
+    /// All are fenced. After an empty list, librdkafka drops every broker that it knows, and never returns to
+    /// its bootstrap servers.
     pub(crate) fn metadata_brokers(&self) -> Result<Vec<MetadataBroker>, CloseReason> {
         let describe = |(broker, at): (&BrokerRegistration, &Listener)| MetadataBroker {
             node_id: broker.id.0,
@@ -86,10 +87,10 @@ impl<'a> ClusterView<'a> {
     pub(crate) fn partition(&self, key: &TopicKey, index: i32) -> Result<TopicPartition, ErrorCode> {
         let topic = self.topic(key)?;
         let partition = PartitionIndex(index);
-        match topic.partitions.contains_key(&partition) {
-            true => Ok(TopicPartition { topic: topic.id, partition }),
-            false => Err(ErrorCode::UnknownTopicOrPartition),
+        if !topic.partitions.contains_key(&partition) {
+            return Err(ErrorCode::UnknownTopicOrPartition);
         }
+        Ok(TopicPartition { topic: topic.id, partition })
     }
 
     /// Returns the partition's leader, for responses that redirect the client (KIP-951).

@@ -2,8 +2,18 @@
 //! before the next starts. Only waits overlap, as far as `WriteWindow` allows. Responses are sent in request
 //! order.
 //!
-//! Produce requests that have arrived together start as one unit, so that their batches for a partition share
-//! an append. A connection that exceeds a quota starts no request until its throttle time has passed.
+//! ```text
+//! Produce 1   append ──── waits for followers ──── respond
+//! Produce 2          append ──── waits ─────────────────── respond
+//! Metadata           (not admitted while a write is unfinished)    handle, respond
+//! ```
+//!
+//! Produce requests that have arrived together are *gathered*: their appends are put off until no further
+//! request is ready, so that their batches for a partition share one. A connection that exceeds a quota is
+//! *muted*: it starts no request until its throttle time has passed.
+//!
+//! One task both reads and writes. So every wait here goes through the [`ResponseWriter`], which sends
+//! responses meanwhile.
 
 use std::convert::Infallible;
 use std::io;
@@ -32,7 +42,8 @@ use crate::response_gate::ResponseGate;
 /// Produce requests are gathered until they reach this size. More would leave the processor's cache.
 const GATHER_BYTES: usize = 256 << 10;
 
-/// Handles the requests of a connection.
+/// Handles the requests of a connection. That is `KafkaApis`, which a secured listener wraps to check its
+/// SASL session first.
 pub(crate) trait RequestHandler {
     /// The kind of work that `frame` causes, if it is too much for a network thread.
     fn work(&self, frame: &[u8]) -> Option<Work>;
@@ -73,10 +84,10 @@ impl From<WriteEnd> for ConnectionEnd {
     }
 }
 
-/// Serves one connection until it ends.
+/// Serves one connection until it ends. `read_ahead` has the bytes that were read beyond its handshakes.
 pub(crate) async fn serve<S, B>(
     stream: S,
-    already: &[u8],
+    read_ahead: &[u8],
     max_request_bytes: usize,
     client: &mut Client,
     handler: &B,
@@ -101,7 +112,9 @@ where
         client,
         handler,
     };
-    let frames = FrameReader::new(stream.clone(), already, max_request_bytes);
+    let frames = FrameReader::new(stream.clone(), read_ahead, max_request_bytes);
+
+    // If this task hangs in a disk operation, another thread closes the socket, so that the client moves on.
     let Err(end) = with_hang_handler(move || stream.close(), connection.run(frames)).await;
     end
 }
@@ -118,6 +131,7 @@ struct Connection<'a, W, B> {
 }
 
 impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
+    /// Reads and starts one request after the other. It returns only with the end of the connection.
     async fn run(
         &mut self,
         mut frames: FrameReader<impl AsyncRead + Unpin>,
@@ -125,15 +139,17 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         // Since when this connection has kept its thread without waiting.
         let mut busy_since = None;
         // A request's time does not include its wait for admission or for a quota.
-        let mut unmuted = frames.arrived();
+        let mut last_delay_ended = frames.arrived();
         let mut number = 0;
 
         loop {
+            // With too many unsent responses, stop reading. TCP then slows the client down.
             if !self.responses.has_capacity(self.gathered.len()) {
                 self.append_gathered().await?;
                 self.responses.until_capacity().await?;
             }
 
+            // Gathering adds no wait: it ends as soon as the next frame is not there yet.
             let received = {
                 let mut next = pin!(frames.next());
                 if let Poll::Ready(received) = futures::poll!(&mut next) {
@@ -150,21 +166,28 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
             }
             let frame = received?;
 
+            // Writes overlap only with each other, and only within the write window.
             let is_write = is_produce(&frame);
             if !self.responses.try_admit(is_write, frames.arrived()) {
                 self.append_gathered().await?;
                 self.responses.admit(is_write).await?;
-                unmuted = Instant::now();
+                last_delay_ended = Instant::now();
             }
-            if let Some(throttler) = self.client.throttler.as_ref().filter(|it| it.is_muted()).cloned() {
+
+            if let Some(throttler) =
+                self.client.throttler.as_ref().filter(|throttler| throttler.is_muted()).cloned()
+            {
                 self.append_gathered().await?;
                 self.responses.until(Box::pin(hold(&frame, &throttler, &mut frames)).as_mut()).await??;
                 busy_since = None;
-                unmuted = Instant::now();
+                last_delay_ended = Instant::now();
             }
 
-            let watch = self.handler.watch(&frame, frames.arrived().max(unmuted));
-            if watch.last() >= *busy_since.get_or_insert(watch.last()) + TIME_SLICE {
+            let watch = self.handler.watch(&frame, frames.arrived().max(last_delay_ended));
+            // The stopwatch has just read the clock.
+            let now = watch.last();
+            let time_slice_end = *busy_since.get_or_insert(now) + TIME_SLICE;
+            if now >= time_slice_end {
                 // Send the responses that are ready, and let other connections run.
                 self.append_gathered().await?;
                 self.responses.until(pin!(tokio::task::yield_now())).await?;
@@ -176,7 +199,8 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         }
     }
 
-    /// Gathers a plain Produce request. Any other request starts after the gathered ones have appended.
+    /// Gathers a Produce request if it is cheap and no faults are being injected. Any other request starts
+    /// after the gathered ones have appended.
     async fn start(&mut self, frame: Bytes, request: InFlight<'a>) -> Result<(), WriteEnd> {
         let handler = self.handler;
         let size = frame.len();
@@ -186,27 +210,30 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         if may_gather {
             let reply = match handler.begin(self.client, frame) {
                 Ok(Begun::Produce(appends)) => {
-                    // A failure with acks=0 closes the connection, and no later request may have been applied.
-                    let is_last = !appends.has_response();
+                    // A failure with acks=0 closes the connection, and no later request may have been
+                    // applied.
+                    let must_be_last = !appends.has_response();
                     self.gathered.push(appends);
                     self.gathered_requests.push(request);
                     self.gathered_bytes += size;
-                    return if self.gathered_bytes < GATHER_BYTES && !is_last {
-                        Ok(())
-                    } else {
-                        self.append_gathered().await
-                    };
+
+                    if must_be_last || self.gathered_bytes >= GATHER_BYTES {
+                        self.append_gathered().await?;
+                    }
+                    return Ok(());
                 }
                 Ok(Begun::Reply(reply)) => Ok(reply),
                 Err(reason) => Err(reason),
             };
+
+            // The request has failed or is deferred. It has appended nothing, so the earlier ones stay first.
             self.append_gathered().await?;
             return respond(&mut self.responses, reply, request).await;
         }
 
         self.append_gathered().await?;
         let reply = match handler.interceptor() {
-            None => self.responses.until(pin!(start(handler, self.client, frame))).await?,
+            None => self.responses.until(pin!(start_alone(handler, self.client, frame))).await?,
             Some(interceptor) => {
                 self.responses
                     .until(Box::pin(start_intercepted(interceptor, handler, self.client, frame)).as_mut())
@@ -216,6 +243,7 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         respond(&mut self.responses, reply, request).await
     }
 
+    /// Appends the batches of the gathered requests, and queues their responses in order.
     async fn append_gathered(&mut self) -> Result<(), WriteEnd> {
         if self.gathered.is_empty() {
             return Ok(());
@@ -225,6 +253,8 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         self.gathered_bytes = 0;
         let mut busy_since = Instant::now();
         append_together(&mut self.gathered);
+
+        // Each request appends those of its batches that did not share an append.
         for (appends, request) in self.gathered.drain(..).zip(self.gathered_requests.drain(..)) {
             respond(&mut self.responses, appends.start(&self.client.offload), request).await?;
             if busy_since.elapsed() >= TIME_SLICE {
@@ -237,6 +267,7 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
     }
 }
 
+/// A request header starts with the API key.
 fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
 }
@@ -262,8 +293,9 @@ async fn respond<'a>(
     Ok(())
 }
 
-/// Runs a request until the connection may start the next one. The reply is never deferred.
-async fn start<B: RequestHandler>(
+/// Runs a request that is not gathered, until the connection may start the next one. An expensive one leaves
+/// the network thread first. The reply is never deferred.
+async fn start_alone<B: RequestHandler>(
     handler: &B,
     client: &mut Client,
     frame: Bytes,
@@ -274,17 +306,19 @@ async fn start<B: RequestHandler>(
             let offload = client.offload.clone();
             let (offloaded, permit) = offload.start(work).await;
             let begun = handler.begin(client, frame)?;
-            // An append may wait for the disk.
+            // An append may wait for the disk, and must not occupy a worker meanwhile.
             drop(permit);
             begun.into_reply(&offload)?.holding(offloaded)
         }
     };
+
     while let Reply::Deferred(rest) = reply {
         reply = rest.await?;
     }
     Ok(reply)
 }
 
+/// Like [`start_alone`], but a fault injection rule may delay or fail the request, or change its response.
 async fn start_intercepted<B: RequestHandler>(
     interceptor: &Interceptor,
     handler: &B,
@@ -292,8 +326,8 @@ async fn start_intercepted<B: RequestHandler>(
     frame: Bytes,
 ) -> Result<Reply, CloseReason> {
     match interceptor.before(client, frame).await {
-        Interception::Pass(frame) => start(handler, client, frame).await,
-        Interception::Execute(frame, after) => after.apply(start(handler, client, frame).await),
+        Interception::Pass(frame) => start_alone(handler, client, frame).await,
+        Interception::Execute(frame, after) => after.apply(start_alone(handler, client, frame).await),
         Interception::Replace(reply) => reply,
     }
 }

@@ -26,10 +26,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct ConnectionQuota {
     settings: Arc<BrokerSettings>,
     metadata: Arc<MetadataCache>,
+    /// How many permits exist, over all listeners.
     open: Arc<AtomicUsize>,
     /// As in Kafka, the inter-broker listener has no limit if clients have another listener.
     exempt: bool,
-    /// Dropping a sender closes its connection.
+    /// The connections without a permit, oldest first. Dropping a sender closes its connection.
     waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
     /// Held by the client that has waited longest. The others get it in arrival order.
     turn: tokio::sync::Mutex<()>,
@@ -89,6 +90,7 @@ impl ConnectionQuota {
             if let Some(permit) = self.take_free_slot() {
                 return permit;
             }
+
             self.warnings.warn(
                 "max.connections",
                 format_args!("{client} has to wait: max.connections ({}) is reached", self.limit()),
@@ -100,6 +102,7 @@ impl ConnectionQuota {
                 }
             }
         };
+
         tokio::select! {
             biased;
             permit = slot => Some(permit),
@@ -108,22 +111,26 @@ impl ConnectionQuota {
     }
 
     fn take_free_slot(&self) -> Option<Permit> {
+        // Counted before the check, so that two listeners cannot both take the last slot. Dropping the permit
+        // undoes the count.
         let others = self.open.fetch_add(1, Ordering::Relaxed);
         let permit = Permit(Arc::clone(&self.open));
-        (self.exempt || others < self.limit()).then_some(permit)
+        if self.exempt || others < self.limit() { Some(permit) } else { None }
     }
 
-    /// Completes when a connection without a permit must close. The oldest one makes way for a new one, so
-    /// waiting clients can neither use up file descriptors nor keep a broker out.
+    /// Completes when a connection without a permit must close: after `connections.max.idle.ms`, or when too
+    /// many wait. The oldest one then makes way for a new one, so waiting clients can neither use up file
+    /// descriptors nor keep a broker out.
     pub(super) async fn evicted(&self) {
         let (keep, evicted) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();
-            waiting.retain(|it| !it.is_closed());
+            waiting.retain(|connection| !connection.is_closed());
             if waiting.len() == MAX_WAITING {
                 waiting.pop_front();
             }
             waiting.push_back(keep);
+            debug_assert!(waiting.len() <= MAX_WAITING, "the number of waiting connections is bounded");
         }
         let _ = tokio::time::timeout(self.settings.connection_idle, evicted).await;
     }

@@ -1,4 +1,7 @@
-//! Routes each request to its handler.
+//! Routes each request to its handler, like Kafka's class `KafkaApis`.
+//!
+//! A connection calls [`RequestHandler::begin`] with each frame. That parses the header, looks up the
+//! client's permissions and quotas, and goes on to [`KafkaApis::route`], which has one arm for each API.
 
 use std::cell::LazyCell;
 use std::future::ready;
@@ -58,6 +61,7 @@ use crate::settings::BrokerSettings;
 #[derive(Debug)]
 pub(crate) struct KafkaApis {
     pub(crate) settings: Arc<BrokerSettings>,
+    /// The listeners' TLS stores, to check that a config change leaves them loadable.
     pub(crate) stores: Arc<[Arc<ListenerTls>]>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -84,13 +88,15 @@ impl RequestHandler for KafkaApis {
     }
 
     fn interceptor(&self) -> Option<&Interceptor> {
-        self.interceptor.is_active().then_some(&self.interceptor)
+        if self.interceptor.is_active() { Some(&self.interceptor) } else { None }
     }
 
     fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Begun, CloseReason> {
         let size = frame.len();
         let frame = match RequestFrame::parse(frame) {
             Ok(frame) => frame,
+            // A client that is newer than the broker learns which versions of ApiVersions it may use
+            // (KIP-511).
             Err(RequestRefusal::ApiVersionsFallback { correlation_id, .. }) => {
                 return Ok(Reply::Now(encode_api_versions_fallback(correlation_id)).into());
             }
@@ -104,16 +110,18 @@ impl RequestHandler for KafkaApis {
                 return Err(CloseReason::NotServed(reason));
             }
         };
+
         client.count_request(&self.diagnostics.clients, &frame, size);
         client.link.request_arrived(Instant::now);
         let access = self.authorizer.as_ref().map(|authorizer| {
             authorizer.access(&client.principal, client.address.ip(), &frame, self.metadata.image())
         });
+
         self.resolve_quotas(client, &frame);
-        let Some(throttler) = client.throttler.clone().filter(|it| it.has_any_quota()) else {
+        let Some(throttler) = client.throttler.clone().filter(|throttler| throttler.has_any_quota()) else {
             return self.route(frame, access.as_ref(), client);
         };
-        metered(throttler, (frame.key, size), client.offload.clone(), || {
+        metered(throttler, frame.key, size, client.offload.clone(), || {
             self.route(frame, access.as_ref(), client)
         })
     }
@@ -132,16 +140,18 @@ impl RequestHandler for KafkaApis {
 }
 
 impl KafkaApis {
+    /// Sets `client.throttler` for this request. No quota applies before the handshakes have settled the
+    /// user.
     fn resolve_quotas(&self, client: &mut Client, frame: &RequestFrame) {
         let previous = client.throttler.take();
         if self.metadata.has_client_quotas() && client.handshakes_done {
-            let (image, names) =
-                (self.metadata.load(), (client.user(), frame.client_id.as_deref().unwrap_or_default()));
+            let image = self.metadata.load();
             client.throttler = Some(Throttler::resolve(
                 previous,
                 &self.quotas,
                 image.client_quotas(),
-                names,
+                client.user(),
+                frame.client_id.as_deref().unwrap_or_default(),
                 &client.activity,
             ));
         }
@@ -149,13 +159,18 @@ impl KafkaApis {
 
     /// Returns the forwarder for a request that counts towards `controller_mutation_rate`.
     fn mutation_forwarder(&self, frame: &RequestFrame, client: &Client) -> Option<Forwarder> {
+        // The first version that the controller may refuse with THROTTLING_QUOTA_EXCEEDED (KIP-599).
         let strict_since = match frame.key {
             ApiKey::CreateTopics => 6,
             ApiKey::DeleteTopics => 5,
             ApiKey::CreatePartitions => 3,
-            ApiKey::Metadata => client.throttler.as_ref()?.quota(QuotaType::ControllerMutation).map(|_| 0)?,
+            // It may create topics. Few do, so it pays for a forwarder only if the client has this quota.
+            ApiKey::Metadata if client.throttler.as_ref()?.quota(QuotaType::ControllerMutation).is_some() => {
+                0
+            }
             _ => return None,
         };
+
         Some(self.forwarder.on_behalf_of(QuotaClient {
             user: client.user().to_owned(),
             client_id: frame.client_id.clone().unwrap_or_default(),
@@ -163,6 +178,30 @@ impl KafkaApis {
         }))
     }
 
+    /// Notes for the diagnostics which topics the client reads, and at which offsets.
+    fn record_fetch(&self, request: &FetchRequest, client: &Client) {
+        let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
+        let topics = request.topics.iter().map(|topic| view.topic_name(&topic.topic, topic.topic_id));
+        client.activity.fetches(topics, request.isolation_level == fetch::READ_COMMITTED);
+
+        client.activity.fetches_at(request.topics.iter().flat_map(|topic| {
+            let name = view.topic_name(&topic.topic, topic.topic_id);
+            topic.partitions.iter().map(move |wanted| (name, wanted.partition, wanted.fetch_offset))
+        }));
+    }
+
+    /// Decodes and authorizes a request, and runs its handler.
+    ///
+    /// Each arm decodes with `read`, or with `read_limited` if the number of items needs a limit. The next
+    /// method authorizes the request, and says what the handler returns:
+    ///
+    /// - `now`: the response.
+    /// - `when_ready`: a future, which is polled at once.
+    /// - `later`: a future, which is polled when all earlier responses are ready.
+    /// - `deferred`: a future that must complete before the next request starts, and yields one like
+    ///   `later`'s.
+    /// - `reply`: a reply that it has encoded itself.
+    ///
     /// The match has no wildcard, so an API without a handler does not compile.
     #[deny(clippy::wildcard_enum_match_arm)]
     fn route(
@@ -174,62 +213,63 @@ impl KafkaApis {
         let KafkaApis { settings, replicas, groups, transactions, .. } = self;
         let mutation_forwarder = self.mutation_forwarder(&frame, client);
         let forwarder = mutation_forwarder.as_ref().unwrap_or(&self.forwarder);
-        let (key, version, is_query) = (frame.key, frame.version, diagnostics::is_query(&frame));
-        // Produce and Fetch use none of these, and must not pay for them.
+        let RequestFrame { key, version, .. } = frame;
+        // The queries of minikafka's own tools travel inside ApiVersions requests.
+        let is_query = diagnostics::is_query(&frame);
+        let client_id = frame.client_id.take();
+        let address = client.address.ip();
+
+        // These are lazy, because Produce and Fetch use none of them.
         let image = LazyCell::new(|| self.metadata.image());
         let view = || ClusterView { image: &image, listener: &client.listener };
-        let (client_id, address) = (frame.client_id.take(), client.address.ip());
         let caller = || Caller {
             client_id: client_id.unwrap_or_default(),
             address,
             version,
             requester: access.map(|access| access.requester.clone()),
         };
+
         let call = Call::new(frame, access);
         let reply = match key {
+            // Records.
             ApiKey::Produce => {
-                let handle =
-                    |it, responder| Ok(produce::handle(it, responder, client, access, &self.produce));
-                return call.read_limited()?.reply(handle);
+                return call.read_limited()?.reply(|request, responder| {
+                    Ok(produce::handle(request, responder, client, access, &self.produce))
+                });
             }
-            ApiKey::Fetch => call.read_limited()?.reply(|it: FetchRequest, responder| {
-                let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
-                let topics = it.topics.iter().map(|topic| view.topic_name(&topic.topic, topic.topic_id));
-                client.activity.fetches(topics, it.isolation_level == 1);
-                client.activity.fetches_at(it.topics.iter().flat_map(|topic| {
-                    let name = view.topic_name(&topic.topic, topic.topic_id);
-                    topic.partitions.iter().map(move |wanted| (name, wanted.partition, wanted.fetch_offset))
-                }));
-                fetch::handle(it, responder, client, access, &self.fetch)
+            ApiKey::Fetch => call.read_limited()?.reply(|request, responder| {
+                self.record_fetch(&request, client);
+                fetch::handle(request, responder, client, access, &self.fetch)
             }),
-            ApiKey::ShareFetch => call.read_limited()?.when_ready(|it: ShareFetchRequest| {
+            ApiKey::ShareFetch => call.read_limited()?.when_ready(|request: ShareFetchRequest| {
                 let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
-                client
-                    .activity
-                    .share_fetches(it.topics.iter().map(|topic| view.topic_name("", topic.topic_id)));
-                share_fetch::fetch(it, client, access, (&self.shares, &self.fetch))
+                let topics = request.topics.iter().map(|topic| view.topic_name("", topic.topic_id));
+                client.activity.share_fetches(topics);
+                share_fetch::fetch(request, client, access, &self.shares, &self.fetch)
             }),
-            ApiKey::ShareAcknowledge => call
-                .read_limited()?
-                .when_ready(|it| share_fetch::acknowledge(&it, client, access, (&self.shares, &self.fetch))),
+            ApiKey::ShareAcknowledge => call.read_limited()?.when_ready(|request| {
+                share_fetch::acknowledge(&request, client, access, &self.shares, &self.fetch)
+            }),
+
+            // Handshakes and discovery. `client_image` names this broker as a leader only once its replica
+            // leads.
             ApiKey::ApiVersions if is_query => {
-                call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
+                call.read()?.later(|request| diagnostics::handle(request, self.explainer.clone()))
             }
-            ApiKey::ApiVersions => {
-                call.read()?.now(|it| api_versions::handle(it, version, client, settings.id, &image))
-            }
+            ApiKey::ApiVersions => call
+                .read()?
+                .now(|request| api_versions::handle(request, version, client, settings.id, &image)),
             ApiKey::SaslHandshake => call.read()?.now(sasl::handshake),
             ApiKey::SaslAuthenticate => call.read()?.now(sasl::authenticate),
             ApiKey::Metadata => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &client.listener };
                 let brokers = view.metadata_brokers()?;
-                call.read()?.now(|it: MetadataRequest| {
-                    let topics = it.topics.iter().flatten();
-                    client.activity.looks_up(
-                        topics.map(|it| view.topic_name(it.name.as_deref().unwrap_or_default(), it.topic_id)),
-                    );
+                call.read()?.now(|request: MetadataRequest| {
+                    client.activity.looks_up(request.topics.iter().flatten().map(|topic| {
+                        view.topic_name(topic.name.as_deref().unwrap_or_default(), topic.topic_id)
+                    }));
                     let response = metadata::handle(
-                        &it,
+                        &request,
                         version,
                         &view,
                         access,
@@ -242,42 +282,51 @@ impl KafkaApis {
             }
             ApiKey::FindCoordinator => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &client.listener };
-                call.read_limited()?
-                    .now(|it| find_coordinator::handle(it, version, &view, groups, transactions, forwarder))
+                call.read_limited()?.now(|request| {
+                    find_coordinator::handle(request, version, &view, groups, transactions, forwarder)
+                })
             }
-            ApiKey::ListOffsets => call.read_limited()?.deferred(|it| {
-                list_offsets::handle(it, version, client.clone(), Arc::clone(&image), Arc::clone(replicas))
+
+            // The offsets of local replicas.
+            ApiKey::ListOffsets => call.read_limited()?.deferred(|request| {
+                let client = client.clone();
+                list_offsets::handle(request, version, client, Arc::clone(&image), Arc::clone(replicas))
                     .map(ready)
             }),
             ApiKey::DeleteRecords => {
-                call.read_limited()?.later(|it| delete_records::handle(it, &view(), replicas))
+                call.read_limited()?.later(|request| delete_records::handle(request, &view(), replicas))
             }
             ApiKey::OffsetForLeaderEpoch => call
                 .read_limited()?
-                .now(|it| offset_for_leader_epoch::handle(it, &view(), &replicas.partitions)),
+                .now(|request| offset_for_leader_epoch::handle(request, &view(), &replicas.partitions)),
+
+            // Administration that this broker serves by itself.
             ApiKey::DescribeConfigs => {
-                call.read_limited()?.now(|it| describe_configs::handle(it, &image, settings))
+                call.read_limited()?.now(|request| describe_configs::handle(request, &image, settings))
             }
-            ApiKey::DescribeCluster => call.read()?.now(|it| describe_cluster::handle(&it, &view())),
+            ApiKey::DescribeCluster => {
+                call.read()?.now(|request| describe_cluster::handle(&request, &view()))
+            }
             ApiKey::DescribeTopicPartitions => {
                 let page_limit = settings.config.get(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT);
-                call.read()?.now(|it| describe_topic_partitions::handle(&it, &view(), access, page_limit))
+                call.read()?
+                    .now(|request| describe_topic_partitions::handle(&request, &view(), access, page_limit))
             }
             ApiKey::ListConfigResources => {
-                call.read()?.now(|it| list_config_resources::handle(&it, version, &image))
+                call.read()?.now(|request| list_config_resources::handle(&request, version, &image))
             }
-            ApiKey::DescribeLogDirs => call.read_limited()?.now(|it| {
+            ApiKey::DescribeLogDirs => call.read_limited()?.now(|request| {
                 describe_log_dirs::handle(
-                    it,
+                    request,
                     &settings.log_dir,
                     image.is_cordoned(settings.id),
                     &self.logs,
                     &replicas.partitions,
                 )
             }),
-            ApiKey::AlterReplicaLogDirs => call.read_limited()?.now(|it| {
+            ApiKey::AlterReplicaLogDirs => call.read_limited()?.now(|request| {
                 alter_replica_log_dirs::handle(
-                    &it,
+                    &request,
                     &view(),
                     &settings.log_dir,
                     image.is_cordoned(settings.id),
@@ -285,173 +334,188 @@ impl KafkaApis {
                     &replicas.partitions,
                 )
             }),
-            ApiKey::DescribeClientQuotas => call.read()?.now(|it| client_quotas::describe(&it, &image)),
+            ApiKey::DescribeClientQuotas => {
+                call.read()?.now(|request| client_quotas::describe(&request, &image))
+            }
             ApiKey::CreateDelegationToken => {
-                call.read()?.now(|it| delegation_tokens::create(it, client, access))
+                call.read()?.now(|request| delegation_tokens::create(request, client, access))
             }
-            ApiKey::RenewDelegationToken => call.read()?.now(|it| delegation_tokens::renew(it, client)),
-            ApiKey::ExpireDelegationToken => call.read()?.now(|it| delegation_tokens::expire(it, client)),
-            ApiKey::DescribeDelegationToken => call.read()?.now(|it| delegation_tokens::describe(it, client)),
-            ApiKey::DescribeAcls => call.read()?.now(|it| acls::describe(it, access.is_some(), &image)),
+            ApiKey::RenewDelegationToken => {
+                call.read()?.now(|request| delegation_tokens::renew(request, client))
+            }
+            ApiKey::ExpireDelegationToken => {
+                call.read()?.now(|request| delegation_tokens::expire(request, client))
+            }
+            ApiKey::DescribeDelegationToken => {
+                call.read()?.now(|request| delegation_tokens::describe(request, client))
+            }
+            ApiKey::DescribeAcls => {
+                call.read()?.now(|request| acls::describe(request, access.is_some(), &image))
+            }
             ApiKey::DescribeUserScramCredentials => {
-                call.read_limited()?.now(|it| scram_credentials::describe(it, &image))
+                call.read_limited()?.now(|request| scram_credentials::describe(request, &image))
             }
-            ApiKey::InitProducerId => call
-                .read()?
-                .when_ready(|it| init_producer_id::handle(it, version, &self.producer_ids, transactions)),
+
+            // Producer ids and transactions.
+            ApiKey::InitProducerId => call.read()?.when_ready(|request| {
+                init_producer_id::handle(request, version, &self.producer_ids, transactions)
+            }),
             ApiKey::AddPartitionsToTxn => call
                 .read_limited()?
-                .when_ready(|it| transaction::add_partitions(it, version, &view(), transactions)),
-            ApiKey::AddOffsetsToTxn => call.read()?.when_ready(|it| {
+                .when_ready(|request| transaction::add_partitions(request, version, &view(), transactions)),
+            ApiKey::AddOffsetsToTxn => call.read()?.when_ready(|request| {
                 groups.ensure_topic(&image, forwarder);
-                transaction::add_offsets(it, version, groups, transactions)
+                transaction::add_offsets(request, version, groups, transactions)
             }),
-            ApiKey::EndTxn => call.read()?.when_ready(|it| transaction::end(it, version, transactions)),
+            ApiKey::EndTxn => {
+                call.read()?.when_ready(|request| transaction::end(request, version, transactions))
+            }
             ApiKey::WriteTxnMarkers => call
                 .read_limited()?
-                .when_ready(|it| transaction_admin::write_markers(it, &view(), transactions)),
-            ApiKey::DescribeProducers => {
-                call.read_limited()?.now(|it| describe_producers::handle(it, &view(), &replicas.partitions))
-            }
+                .when_ready(|request| transaction_admin::write_markers(request, &view(), transactions)),
+            ApiKey::DescribeProducers => call
+                .read_limited()?
+                .now(|request| describe_producers::handle(request, &view(), &replicas.partitions)),
             ApiKey::DescribeTransactions => {
-                call.read_limited()?.now(|it| transaction_admin::describe(it, transactions))
+                call.read_limited()?.now(|request| transaction_admin::describe(request, transactions))
             }
             ApiKey::ListTransactions => call
                 .read()?
-                .now(|it| transaction_admin::list(it, self.produce.clock.now().wall, transactions)),
+                .now(|request| transaction_admin::list(request, self.produce.clock.now().wall, transactions)),
 
-            // Served by the group coordinator.
-            ApiKey::JoinGroup => call.read()?.when_ready(|it: JoinGroupRequest| {
-                client.activity.uses_group(&it.group_id);
-                group_membership::join(it, caller(), groups)
+            // The group coordinator: membership.
+            ApiKey::JoinGroup => call.read()?.when_ready(|request: JoinGroupRequest| {
+                client.activity.uses_group(&request.group_id);
+                group_membership::join(request, caller(), groups)
             }),
             ApiKey::SyncGroup => {
-                call.read_limited()?.when_ready(|it| group_membership::sync(it, caller(), groups))
+                call.read_limited()?.when_ready(|request| group_membership::sync(request, caller(), groups))
             }
-            ApiKey::Heartbeat => call.read()?.when_ready(|it: HeartbeatRequest| {
-                client.activity.uses_group(&it.group_id);
-                group_membership::heartbeat(it, caller(), groups)
+            ApiKey::Heartbeat => call.read()?.when_ready(|request: HeartbeatRequest| {
+                client.activity.uses_group(&request.group_id);
+                group_membership::heartbeat(request, caller(), groups)
             }),
             ApiKey::LeaveGroup => {
-                call.read_limited()?.when_ready(|it| group_membership::leave(it, caller(), groups))
+                call.read_limited()?.when_ready(|request| group_membership::leave(request, caller(), groups))
             }
             ApiKey::ConsumerGroupHeartbeat => {
-                call.read_limited()?.when_ready(|it: ConsumerGroupHeartbeatRequest| {
-                    client.activity.uses_group(&it.group_id);
-                    group_membership::consumer_heartbeat(it, caller(), groups)
+                call.read_limited()?.when_ready(|request: ConsumerGroupHeartbeatRequest| {
+                    client.activity.uses_group(&request.group_id);
+                    group_membership::consumer_heartbeat(request, caller(), groups)
                 })
             }
-            ApiKey::OffsetCommit => call.read_limited()?.later(|it: OffsetCommitRequest| {
-                client.activity.commits(&it.group_id, it.generation_id_or_member_epoch >= 0);
-                group_offsets::commit(it, caller(), &view(), groups)
+
+            // The group coordinator: offsets and administration.
+            ApiKey::OffsetCommit => call.read_limited()?.later(|request: OffsetCommitRequest| {
+                let is_member = request.generation_id_or_member_epoch >= 0;
+                client.activity.commits(&request.group_id, is_member);
+                group_offsets::commit(request, caller(), &view(), groups)
             }),
-            ApiKey::TxnOffsetCommit => call.read_limited()?.deferred(|it| {
-                txn_offset_commit::handle(it, caller(), &view(), &self.groups, &self.transactions)
+            ApiKey::TxnOffsetCommit => call.read_limited()?.deferred(|request| {
+                txn_offset_commit::handle(request, caller(), &view(), groups, transactions)
             }),
             ApiKey::OffsetFetch => {
-                call.read_limited()?.when_ready(|it| group_offsets::fetch(it, &caller(), groups))
+                call.read_limited()?.when_ready(|request| group_offsets::fetch(request, &caller(), groups))
             }
             ApiKey::OffsetDelete => {
-                call.read_limited()?.when_ready(|it| group_offsets::delete(it, caller(), groups))
+                call.read_limited()?.when_ready(|request| group_offsets::delete(request, caller(), groups))
             }
-            ApiKey::ListGroups => call.read()?.now(|it| group_admin::list(&it, groups)),
+            ApiKey::ListGroups => call.read()?.now(|request| group_admin::list(&request, groups)),
             ApiKey::DescribeGroups => {
-                call.read_limited()?.now(|it| group_admin::describe_classic(it, version, groups))
+                call.read_limited()?.now(|request| group_admin::describe_classic(request, version, groups))
             }
             ApiKey::ConsumerGroupDescribe => {
-                call.read_limited()?.now(|it| group_admin::describe_consumer(it, groups))
+                call.read_limited()?.now(|request| group_admin::describe_consumer(request, groups))
             }
             ApiKey::DeleteGroups => {
-                call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller(), groups))
+                call.read_limited()?.when_ready(|request| group_admin::delete(request, &caller(), groups))
             }
+
+            // The group coordinator: share groups.
             ApiKey::ShareGroupHeartbeat => {
-                call.read_limited()?.when_ready(|it: ShareGroupHeartbeatRequest| {
-                    client.activity.uses_group(&it.group_id);
-                    group_membership::share_heartbeat(it, caller(), groups)
+                call.read_limited()?.when_ready(|request: ShareGroupHeartbeatRequest| {
+                    client.activity.uses_group(&request.group_id);
+                    group_membership::share_heartbeat(request, caller(), groups)
                 })
             }
             ApiKey::ShareGroupDescribe => {
-                call.read_limited()?.now(|it| group_admin::describe_share(it, groups))
+                call.read_limited()?.now(|request| group_admin::describe_share(request, groups))
             }
-            ApiKey::DescribeShareGroupOffsets => call.read_limited()?.later(|it| {
-                share_offsets::describe(it, Arc::clone(&image), Arc::clone(groups), Arc::clone(&self.shares))
+            ApiKey::DescribeShareGroupOffsets => call.read_limited()?.later(|request| {
+                let image = Arc::clone(&image);
+                share_offsets::describe(request, image, Arc::clone(groups), Arc::clone(&self.shares))
             }),
             ApiKey::AlterShareGroupOffsets => {
-                call.read_limited()?.when_ready(|it| share_offsets::alter(it, &image, groups))
+                call.read_limited()?.when_ready(|request| share_offsets::alter(request, &image, groups))
             }
             ApiKey::DeleteShareGroupOffsets => {
-                call.read_limited()?.when_ready(|it| share_offsets::delete(it, &image, groups))
+                call.read_limited()?.when_ready(|request| share_offsets::delete(request, &image, groups))
             }
 
-            // Forwarded to the active controller.
+            // Forwarded to the active controller: topics and configs.
             ApiKey::CreateTopics => {
-                call.read_limited()?.later(|it| create_topics::handle(it, forwarder.clone()))
+                call.read_limited()?.later(|request| create_topics::handle(request, forwarder.clone()))
             }
             ApiKey::DeleteTopics => call
                 .read_limited()?
-                .later(|it| delete_topics::handle(it, Arc::clone(&image), forwarder.clone())),
+                .later(|request| delete_topics::handle(request, Arc::clone(&image), forwarder.clone())),
             ApiKey::CreatePartitions => call
                 .read_limited()?
-                .later(|it| create_partitions::handle(it, Arc::clone(&image), forwarder.clone())),
+                .later(|request| create_partitions::handle(request, Arc::clone(&image), forwarder.clone())),
             ApiKey::ElectLeaders => call
                 .read_limited()?
-                .later(|it| elect_leaders::handle(it, Arc::clone(&image), forwarder.clone())),
+                .later(|request| elect_leaders::handle(request, Arc::clone(&image), forwarder.clone())),
             ApiKey::AlterPartitionReassignments => {
-                call.read_limited()?.later(|it| reassignments::alter(it, forwarder.clone()))
+                call.read_limited()?.later(|request| reassignments::alter(request, forwarder.clone()))
             }
             ApiKey::ListPartitionReassignments => {
-                call.read_limited()?.later(|it| reassignments::list(it, forwarder.clone()))
+                call.read_limited()?.later(|request| reassignments::list(request, forwarder.clone()))
             }
-            ApiKey::IncrementalAlterConfigs => call.read_limited()?.later(|it| {
+            ApiKey::IncrementalAlterConfigs => call.read_limited()?.later(|request| {
                 let stores = Arc::clone(&self.stores);
-                alter_configs::incremental(
-                    it,
-                    Arc::clone(&image),
-                    Arc::clone(settings),
-                    stores,
-                    forwarder.clone(),
-                )
+                let image = Arc::clone(&image);
+                alter_configs::incremental(request, image, Arc::clone(settings), stores, forwarder.clone())
             }),
-            ApiKey::AlterConfigs => call.read_limited()?.later(|it| {
+            ApiKey::AlterConfigs => call.read_limited()?.later(|request| {
                 let stores = Arc::clone(&self.stores);
-                alter_configs::replace(
-                    it,
-                    Arc::clone(&image),
-                    Arc::clone(settings),
-                    stores,
-                    forwarder.clone(),
-                )
+                let image = Arc::clone(&image);
+                alter_configs::replace(request, image, Arc::clone(settings), stores, forwarder.clone())
             }),
+
+            // Forwarded to the active controller: nodes and features.
             ApiKey::UnregisterBroker => {
-                call.read()?.later(|it| unregister_broker::handle(it, forwarder.clone()))
+                call.read()?.later(|request| unregister_broker::handle(request, forwarder.clone()))
             }
             ApiKey::AddRaftVoter => {
-                call.read()?.later(|it| raft_voters::add(it, Arc::clone(&image), forwarder.clone()))
+                call.read()?.later(|request| raft_voters::add(request, Arc::clone(&image), forwarder.clone()))
             }
-            ApiKey::RemoveRaftVoter => {
-                call.read()?.later(|it| raft_voters::remove(it, Arc::clone(&image), forwarder.clone()))
-            }
-            ApiKey::UpdateFeatures => {
-                call.read_limited()?.later(|it| update_features::handle(it, version, forwarder.clone()))
-            }
+            ApiKey::RemoveRaftVoter => call
+                .read()?
+                .later(|request| raft_voters::remove(request, Arc::clone(&image), forwarder.clone())),
+            ApiKey::UpdateFeatures => call
+                .read_limited()?
+                .later(|request| update_features::handle(request, version, forwarder.clone())),
             ApiKey::DescribeQuorum => {
                 let names = settings.config.controller_listeners();
                 let listener = names.into_iter().next().unwrap_or_default();
-                call.read_limited()?.later(|it| {
-                    describe_quorum::handle(it, image.voter_changes_enabled(), listener, forwarder.clone())
+                call.read_limited()?.later(|request| {
+                    let voters_may_change = image.voter_changes_enabled();
+                    describe_quorum::handle(request, voters_may_change, listener, forwarder.clone())
                 })
             }
-            ApiKey::CreateAcls => {
-                call.read_limited()?.later(|it| acls::create(it, access.is_some(), forwarder.clone()))
-            }
-            ApiKey::DeleteAcls => {
-                call.read_limited()?.later(|it| acls::delete(it, access.is_some(), forwarder.clone()))
-            }
+
+            // Forwarded to the active controller: ACLs, quotas and credentials.
+            ApiKey::CreateAcls => call
+                .read_limited()?
+                .later(|request| acls::create(request, access.is_some(), forwarder.clone())),
+            ApiKey::DeleteAcls => call
+                .read_limited()?
+                .later(|request| acls::delete(request, access.is_some(), forwarder.clone())),
             ApiKey::AlterClientQuotas => {
-                call.read_limited()?.later(|it| client_quotas::alter(it, forwarder.clone()))
+                call.read_limited()?.later(|request| client_quotas::alter(request, forwarder.clone()))
             }
             ApiKey::AlterUserScramCredentials => {
-                call.read_limited()?.later(|it| scram_credentials::alter(it, forwarder.clone()))
+                call.read_limited()?.later(|request| scram_credentials::alter(request, forwarder.clone()))
             }
         };
         reply.map(Begun::Reply)

@@ -1,5 +1,16 @@
 //! Incremental fetch sessions for consumers (KIP-227), in which requests and responses list only changes. The
 //! cache is bounded, and a client without a session sends full requests.
+//!
+//! ```text
+//! Request                                   Response
+//! id 0, epoch 0:  partitions A, B and C     id 7: A with records, B, C
+//! id 7, epoch 1:  A, at its new offset      id 7: only B, which has new records
+//! id 7, epoch 2:  B, and forget C           id 7: no partition, because none has changed
+//! id 7, epoch -1                            id 0: the session is closed
+//! ```
+//!
+//! The Fetch handler calls [`FetchSessions::enter`] before it reads. Afterwards it calls
+//! [`FetchSessions::open`] for a full request, or [`Session::record_response`] for an incremental one.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -13,9 +24,17 @@ use minikafka_wire::fetch::{FetchPartition, FetchRequest, PartitionResponse, Top
 use parking_lot::Mutex;
 use rand::RngExt;
 
-use super::cluster_view::TopicKey;
+use super::cluster_view::{TopicKey, topic_key};
 use super::item_limit::{Items, weight};
 
+/// First version of Fetch that identifies topics by id (KIP-516).
+pub(super) const TOPIC_IDS: i16 = 13;
+/// The session id of a request or response without a session.
+pub(super) const NO_SESSION: i32 = 0;
+/// The epoch of a full request that wants a new session.
+const INITIAL_EPOCH: i32 = 0;
+/// The epoch of a full request that wants none.
+const FINAL_EPOCH: i32 = -1;
 /// A session idle for this long may be evicted. This is a constant in Kafka too.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
 /// The most partitions in a session. A tiny request reads them all on a network thread, so a larger fetch
@@ -27,8 +46,15 @@ const MAX_PARTITIONS: usize = 20_000;
 pub(crate) struct RequestedPartition {
     pub(crate) topic: TopicKey,
     pub(crate) params: FetchPartition,
-    /// The high watermark and log start offset that its session has sent last.
-    pub(crate) sent_offsets: Option<(i64, i64)>,
+    /// What its session has sent last. `None` if there is no session, or that has sent nothing or an error.
+    pub(crate) sent_offsets: Option<SentOffsets>,
+}
+
+/// The offsets whose change puts a partition into an incremental response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SentOffsets {
+    pub(crate) high_watermark: i64,
+    pub(crate) log_start: i64,
 }
 
 /// The partitions of a Fetch request, merged with its session.
@@ -57,9 +83,10 @@ impl Context {
 
     /// Reads this partition first, and the others in cyclic order. A session has its own order.
     pub(crate) fn start_at(&mut self, topic: &TopicKey, partition: i32) {
+        let is_first =
+            |wanted: &RequestedPartition| wanted.params.partition == partition && wanted.topic == *topic;
         if let Context::Sessionless(wanted) | Context::Full(wanted) = self
-            && let Some(first) =
-                wanted.iter().position(|it| it.params.partition == partition && it.topic == *topic)
+            && let Some(first) = wanted.iter().position(is_first)
         {
             wanted.rotate_left(first);
         }
@@ -69,26 +96,34 @@ impl Context {
 /// The sessions of this broker.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
+    /// The most sessions that it may have.
     slots: usize,
+    /// By session id. Whoever needs both locks takes this one before a session's.
     sessions: Mutex<BTreeMap<i32, Slot>>,
 }
 
+/// A session, and what eviction must know of it without taking its lock.
 #[derive(Debug)]
 struct Slot {
     created: Mono,
+    /// When its last valid request arrived.
     used: Mono,
+    /// Its number of partitions.
     size: usize,
     session: Arc<Mutex<Session>>,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Session {
+    /// The epoch that the next request must have.
     epoch: i32,
+    /// Whether its requests identify topics by id. A session cannot change between ids and names.
     by_id: bool,
     /// The place of each partition in `order`.
     partitions: BTreeMap<(TopicKey, i32), u64>,
     /// The read order. A partition that returned records moves to the end, for fairness.
     order: BTreeMap<u64, RequestedPartition>,
+    /// A place behind all those in `order`.
     next_place: u64,
 }
 
@@ -98,29 +133,36 @@ impl FetchSessions {
         FetchSessions { slots, sessions: Mutex::default() }
     }
 
-    /// Resolves the request's session. Epoch 0 is a full request that may open a session, -1 is a full
-    /// request that closes one, and any other epoch continues one.
+    /// Resolves the request's session. A full request closes the session that it names. An incremental one
+    /// updates its session's partitions and advances the epoch.
+    ///
+    /// A session that grows too large is dropped. FETCH_SESSION_ID_NOT_FOUND then makes the client send a
+    /// full request.
     pub(crate) fn enter(&self, now: Mono, version: i16, request: &FetchRequest) -> Context {
-        let by_id = version >= 13;
-        if request.session_epoch == 0 || request.session_epoch == -1 {
-            if request.session_id != 0 {
-                self.sessions.lock().remove(&request.session_id);
-            }
-            let wanted = listed(request, by_id);
-            return if request.session_epoch == 0 {
-                Context::Full(wanted)
-            } else {
-                Context::Sessionless(wanted)
-            };
+        let by_id = version >= TOPIC_IDS;
+        let is_full = matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH);
+        if is_full && request.session_id != NO_SESSION {
+            self.sessions.lock().remove(&request.session_id);
         }
+
+        match request.session_epoch {
+            INITIAL_EPOCH => Context::Full(listed(request, by_id)),
+            FINAL_EPOCH => Context::Sessionless(listed(request, by_id)),
+            _ => self.enter_incremental(now, by_id, request),
+        }
+    }
+
+    fn enter_incremental(&self, now: Mono, by_id: bool, request: &FetchRequest) -> Context {
         let id = request.session_id;
         let mut sessions = self.sessions.lock();
+        // Merging such a request would hold the lock of all sessions for too long.
         if request.items() > MAX_PARTITIONS {
             sessions.remove(&id);
         }
         let Some(slot) = sessions.get_mut(&id) else {
             return Context::Refused(ErrorCode::FetchSessionIdNotFound);
         };
+
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
         if session.epoch != request.session_epoch {
@@ -129,17 +171,22 @@ impl FetchSessions {
         if session.by_id != by_id {
             return Context::Refused(ErrorCode::FetchSessionTopicIdError);
         }
+
         session.update(request);
         if session.partitions.is_empty() {
+            // As in Kafka, forgetting the last partition closes the session.
             drop(session);
             sessions.remove(&id);
             return Context::Sessionless(listed(request, by_id));
         }
+
         slot.used = now;
         slot.size = session.partitions.len();
+        // It wraps around to 1, because 0 and -1 mean a full request.
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         let wanted = session.wanted();
         drop(session);
+
         if is_too_large(&wanted) {
             sessions.remove(&id);
             return Context::Refused(ErrorCode::FetchSessionIdNotFound);
@@ -147,7 +194,8 @@ impl FetchSessions {
         Context::Incremental { id, session: shared, wanted }
     }
 
-    /// Opens a session after a full response. Returns its id, or 0 if it is too large or the cache is full.
+    /// Opens a session after a full response, which has one entry for each of `wanted`. Returns its id, or
+    /// [`NO_SESSION`] if it is too large or the cache is full.
     pub(crate) fn open<'a>(
         &self,
         now: Mono,
@@ -156,36 +204,42 @@ impl FetchSessions {
         responses: impl IntoIterator<Item = &'a PartitionResponse>,
     ) -> i32 {
         if is_too_large(wanted) {
-            return 0;
+            return NO_SESSION;
         }
+
         let mut session =
             Session { epoch: 1, by_id, partitions: BTreeMap::new(), order: BTreeMap::new(), next_place: 0 };
         for (wanted, response) in wanted.iter().zip(responses) {
+            debug_assert_eq!(
+                wanted.params.partition, response.partition_index,
+                "a full response has every partition, in order"
+            );
             session.insert(wanted.clone());
             session.record_response(&wanted.topic, response);
         }
+
         let mut sessions = self.sessions.lock();
-        if sessions.len() >= self.slots && !evict(&mut sessions, now, session.partitions.len()) {
-            return 0;
-        }
-        let mut random = rand::rng();
-        let id = loop {
-            let id = random.random_range(1..i32::MAX);
-            if !sessions.contains_key(&id) {
-                break id;
-            }
-        };
         let size = session.partitions.len();
+        if sessions.len() >= self.slots && !evict(&mut sessions, now, size) {
+            return NO_SESSION;
+        }
+        debug_assert!(sessions.len() < self.slots, "a new session takes a free slot");
+
+        let id = unused_id(&sessions);
         sessions.insert(id, Slot { created: now, used: now, size, session: Arc::new(Mutex::new(session)) });
         id
     }
 
-    /// Returns the partitions that a request would read, without changing its session.
+    /// Returns the partitions that a request would read, without changing its session. Fault injection
+    /// matches its rules against them.
     pub(crate) fn peek(&self, version: i16, request: &FetchRequest) -> Vec<RequestedPartition> {
-        let by_id = version >= 13;
-        let slot = (request.session_epoch > 0).then(|| self.sessions.lock());
-        let session = slot.and_then(|it| Some(Arc::clone(&it.get(&request.session_id)?.session)));
-        let Some(session) = session else { return listed(request, by_id) };
+        let session = if request.session_epoch > INITIAL_EPOCH {
+            self.sessions.lock().get(&request.session_id).map(|slot| Arc::clone(&slot.session))
+        } else {
+            None
+        };
+        let Some(session) = session else { return listed(request, version >= TOPIC_IDS) };
+
         let mut session = session.lock().clone();
         session.update(request);
         session.wanted()
@@ -203,15 +257,31 @@ impl FetchSessions {
     }
 }
 
+/// Ids are random, as in Kafka, so that a client cannot guess that of another's session.
+fn unused_id(sessions: &BTreeMap<i32, Slot>) -> i32 {
+    let mut random = rand::rng();
+    loop {
+        let id = random.random_range(1..i32::MAX);
+        if !sessions.contains_key(&id) {
+            return id;
+        }
+    }
+}
+
+/// Whether these partitions are too many for a session. One with an overlong topic name counts several times.
 fn is_too_large(wanted: &[RequestedPartition]) -> bool {
-    let weights = wanted.iter().map(|it| match &it.topic {
+    let weights = wanted.iter().map(|partition| match &partition.topic {
         TopicKey::Name(name) => weight(name, 1),
         TopicKey::Id(_) => 1,
     });
     weights.sum::<usize>() > MAX_PARTITIONS
 }
 
-/// Evicts the least recently used session if it is stale, otherwise a smaller one that is old enough.
+/// Frees a slot for a new session with `size` partitions, and returns whether it could.
+///
+/// It evicts the least recently used session if that is idle. Otherwise it evicts the smallest one below
+/// `size`, because a larger session saves more. Young sessions are spared, or clients would keep evicting
+/// each other.
 fn evict(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
     let idle = sessions
         .iter()
@@ -223,6 +293,7 @@ fn evict(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
             .filter(|(_, slot)| slot.size < size && now.since(slot.created) > EVICTABLE_AFTER)
             .min_by_key(|(_, slot)| slot.size)
     };
+
     match idle.or_else(smaller).map(|(id, _)| *id) {
         Some(id) => sessions.remove(&id).is_some(),
         None => false,
@@ -233,13 +304,16 @@ fn evict(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
 fn listed(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let mut wanted: Vec<RequestedPartition> = Vec::with_capacity(count);
-    let mut topics = HashMap::new();
+    // Numbering the topics saves hashing a name for each partition.
+    let mut topic_numbers = HashMap::new();
+    // The position in `wanted`, by topic number and partition.
     let mut places: HashMap<(usize, i32), usize> = HashMap::with_capacity(count);
+
     for topic in &request.topics {
-        let key =
-            if by_id { TopicKey::Id(topic.topic_id) } else { TopicKey::Name(topic.topic.as_str().into()) };
-        let next = topics.len();
-        let topic_number = *topics.entry(key.clone()).or_insert(next);
+        let key = topic_key(by_id, &topic.topic, topic.topic_id);
+        let next_number = topic_numbers.len();
+        let topic_number = *topic_numbers.entry(key.clone()).or_insert(next_number);
+
         for params in &topic.partitions {
             match places.entry((topic_number, params.partition)) {
                 Entry::Occupied(place) => wanted[*place.get()].params = params.clone(),
@@ -258,6 +332,7 @@ fn listed(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
 }
 
 impl Session {
+    /// Adds or updates the partitions that an incremental request lists, and removes those that it forgets.
     fn update(&mut self, request: &FetchRequest) {
         for wanted in listed(request, self.by_id) {
             match self.get_mut(&wanted.topic, wanted.params.partition) {
@@ -265,18 +340,25 @@ impl Session {
                 None => self.insert(wanted),
             }
         }
+
         for topic in &request.forgotten_topics_data {
-            let key = if self.by_id {
-                TopicKey::Id(topic.topic_id)
-            } else {
-                TopicKey::Name(topic.topic.as_str().into())
-            };
+            let key = topic_key(self.by_id, &topic.topic, topic.topic_id);
             for partition in &topic.partitions {
-                if let Some(gone) = self.partitions.remove(&(key.clone(), *partition)) {
-                    self.order.remove(&gone);
+                if let Some(place) = self.partitions.remove(&(key.clone(), *partition)) {
+                    self.order.remove(&place);
                 }
             }
         }
+        self.assert_one_place_each();
+    }
+
+    /// A partition without a place would never be read, and one with two would be delivered twice.
+    fn assert_one_place_each(&self) {
+        debug_assert_eq!(
+            self.partitions.len(),
+            self.order.len(),
+            "each partition has one place in the order"
+        );
     }
 
     fn get_mut(&mut self, topic: &TopicKey, partition: i32) -> Option<&mut RequestedPartition> {
@@ -287,11 +369,13 @@ impl Session {
     fn insert(&mut self, wanted: RequestedPartition) {
         let place = self.next_place;
         self.next_place += 1;
-        if let Some(previous) = self.partitions.insert((wanted.topic.clone(), wanted.params.partition), place)
-        {
+
+        let key = (wanted.topic.clone(), wanted.params.partition);
+        if let Some(previous) = self.partitions.insert(key, place) {
             self.order.remove(&previous);
         }
         self.order.insert(place, wanted);
+        self.assert_one_place_each();
     }
 
     fn wanted(&self) -> Vec<RequestedPartition> {
@@ -301,23 +385,28 @@ impl Session {
     /// Records a partition's response. Returns whether it must be sent, because it has records, an error, a
     /// new high watermark or log start offset, a diverging epoch or a preferred replica.
     pub(crate) fn record_response(&mut self, topic: &TopicKey, response: &PartitionResponse) -> bool {
+        // An overlapping request may have forgotten the partition meanwhile.
         let Some(known) = self.get_mut(topic, response.partition_index) else { return true };
+
         let has_records = !response.records.is_empty();
         let has_failed = response.error_code != ErrorCode::None.code();
-        let offsets = (response.high_watermark, response.log_start_offset);
-        let include = has_records
+        let offsets =
+            SentOffsets { high_watermark: response.high_watermark, log_start: response.log_start_offset };
+        let must_send = has_records
             || has_failed
             || known.sent_offsets != Some(offsets)
             || response.preferred_read_replica != -1
             || response.diverging_epoch.end_offset != -1
             || response.diverging_epoch.epoch != -1;
+
         // The partition is sent again once its error clears.
-        known.sent_offsets = (!has_failed).then_some(offsets);
+        known.sent_offsets = if has_failed { None } else { Some(offsets) };
         if has_records {
+            // It is read last next time, so that it cannot use up `max_bytes` in every response.
             let known = known.clone();
             self.insert(known);
         }
-        include
+        must_send
     }
 }
 
@@ -332,12 +421,13 @@ pub(crate) fn by_topic(
             TopicKey::Name(name) => (&**name, Uuid::ZERO),
             TopicKey::Id(id) => ("", *id),
         };
+
         match topics.last_mut() {
             Some(last) if last.topic == name && last.topic_id == id => last.partitions.push(response),
             _ => {
-                // Often all partitions are of one topic.
-                let mut partitions =
-                    Vec::with_capacity(1 + if topics.is_empty() { responses.size_hint().0 } else { 0 });
+                // Often all partitions are of one topic, so the first gets capacity for all.
+                let expected_others = if topics.is_empty() { responses.size_hint().0 } else { 0 };
+                let mut partitions = Vec::with_capacity(1 + expected_others);
                 partitions.push(response);
                 topics.push(TopicResponse { topic: name.to_owned(), topic_id: id, partitions });
             }
@@ -459,6 +549,16 @@ mod tests {
             vec![ForgottenTopic { topic_id: T, partitions: vec![0], ..ForgottenTopic::default() }];
         assert!(matches!(sessions.enter(Mono(0), 16, &request), Context::Sessionless(w) if w.is_empty()));
         assert_eq!(sessions.len(), 0);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "one place in the order")]
+    fn a_partition_may_not_lose_its_place() {
+        let sessions = FetchSessions::new(10);
+        let id = opened(&sessions, &[(0, 0), (1, 0)]);
+        sessions.sessions.lock()[&id].session.lock().order.pop_first();
+        sessions.enter(Mono(0), 16, &fetch_request(id, 1, &[]));
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Keeps the Fetch responses of a nearby librdkafka consumer small enough for its allocator to reuse their memory.
+//! Keeps the Fetch responses of a nearby librdkafka consumer small enough for its allocator to reuse their
+//! memory.
 //!
-//! librdkafka allocates one buffer for each response, and glibc maps a buffer above 32 MiB afresh each time. The page
-//! faults cost more than an extra round trip on a short link, and less than one on a long link. Much smaller
-//! responses would slow an application down: they leave less in librdkafka's queue when it backs off for a second.
+//! librdkafka allocates one buffer for each response, and glibc maps a buffer above 32 MiB afresh each time.
+//! The page faults cost more than an extra round trip on a short link, and less than one on a long link. Much
+//! smaller responses would slow an application down: they leave less in librdkafka's queue when it backs off
+//! for a second.
 
 use std::time::{Duration, Instant};
 
@@ -12,16 +14,17 @@ const MAX_NEARBY_ROUND_TRIP: Duration = Duration::from_millis(4);
 
 /// What is known about the link to a librdkafka client.
 ///
-/// librdkafka sends nothing until it has the ApiVersions response, so the time until its next request is at least a
-/// round trip, also through a proxy. Some other clients do not wait, and would always seem to be nearby.
+/// librdkafka sends nothing until it has the ApiVersions response, so the time until its next request is at
+/// least a round trip, also through a proxy. Some other clients do not wait, and would always seem to be
+/// nearby.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum LibrdkafkaLink {
     /// Another client, or one that may be far away.
     #[default]
     Unknown,
-    Measuring {
-        since: Instant,
-    },
+    /// Its ApiVersions request was handled at `since`, and no other has arrived yet.
+    Measuring { since: Instant },
+    /// A librdkafka within [`MAX_NEARBY_ROUND_TRIP`].
     Nearby,
 }
 
@@ -40,8 +43,8 @@ impl LibrdkafkaLink {
         }
     }
 
-    /// The `max_bytes` with which to serve a fetch. One that needs a larger response for its `min_bytes`, or for one
-    /// partition's limit, keeps what it has requested.
+    /// The `max_bytes` with which to serve a fetch. One that needs a larger response for its `min_bytes`, or
+    /// for one partition's limit, keeps what it has requested.
     pub(super) fn max_bytes(self, requested: i32, needed: impl FnOnce() -> i32) -> i32 {
         let may_shorten = self == LibrdkafkaLink::Nearby && requested > NEARBY_MAX_BYTES;
         if may_shorten && needed() <= NEARBY_MAX_BYTES { NEARBY_MAX_BYTES } else { requested }

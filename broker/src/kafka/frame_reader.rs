@@ -1,5 +1,7 @@
 //! Reads length-prefixed frames from a socket. The length is untrusted, so the buffer grows only as bytes
 //! arrive.
+//!
+//! Small frames are copied out of a read-ahead buffer. A large one is read straight into a buffer of its own.
 
 use std::time::Instant;
 
@@ -7,6 +9,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_security::tls::is_tls_record;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+/// The size of the length prefix.
+const PREFIX: usize = 4;
 /// Read-ahead size. Small requests that arrive together cost one system call.
 const READ_AHEAD: usize = 16 << 10;
 /// How far a waiting connection reads ahead to notice a disconnect. Two full requests of a default producer.
@@ -35,8 +39,10 @@ pub(crate) enum FrameEnd {
 #[derive(Debug)]
 pub(crate) struct FrameReader<R> {
     from: R,
+    /// The bytes that have been read and not yet returned in a frame.
     ahead: BytesMut,
-    /// Whether `ahead` has grown while the connection waited. Its capacity hides the part that was consumed.
+    /// Whether `ahead` has grown in [`FrameReader::closed`]. Its `capacity()` cannot tell, because that omits
+    /// the part that was consumed.
     has_grown: bool,
     /// `socket.request.max.bytes`: a longer frame closes the connection.
     max_bytes: usize,
@@ -65,51 +71,54 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Returns the next frame without its length prefix. Frames share no memory, so a record batch can be
     /// modified in place.
+    ///
+    /// It is not cancellation safe: dropping the future loses the part of the frame that it has read.
     pub(crate) async fn next(&mut self) -> Result<Bytes, FrameEnd> {
-        while self.ahead.len() < 4 {
-            self.fill().await?;
+        while self.ahead.len() < PREFIX {
+            self.read_more_of_prefix().await?;
         }
-        let length = self.ahead.get_i32();
-        let wanted =
-            usize::try_from(length).ok().filter(|wanted| *wanted <= self.max_bytes).ok_or_else(|| {
-                if is_tls_record(&length.to_be_bytes()) {
-                    FrameEnd::UnexpectedTls
-                } else {
-                    FrameEnd::Length { length, max: self.max_bytes }
-                }
-            })?;
+        let length = self.take_length()?;
+
         // Return to reading ahead when small frames follow a large one.
-        if self.ahead.len() < wanted && wanted < READ_AHEAD / 2 {
+        let is_small = length < READ_AHEAD / 2;
+        if is_small && self.ahead.len() < length {
             self.read_ahead().await?;
         }
-        if self.ahead.len() >= wanted {
-            let frame = Bytes::copy_from_slice(&self.ahead[..wanted]);
-            self.ahead.advance(wanted);
+        if self.ahead.len() >= length {
+            let frame = Bytes::copy_from_slice(&self.ahead[..length]);
+            self.ahead.advance(length);
             return Ok(frame);
         }
-        // Reading the next length too saves a system call, whether or not another frame follows.
-        let limit = wanted + 4;
-        let mut frame = BytesMut::with_capacity(wanted.min(INITIAL_CAPACITY.max(self.largest)) + 4);
+
+        let trusted_length = length.min(INITIAL_CAPACITY.max(self.largest));
+        let mut frame = BytesMut::with_capacity(trusted_length + PREFIX);
         frame.put_slice(&self.ahead);
         self.ahead.clear();
-        while frame.len() < wanted {
+
+        // Reading the next length too saves a system call, whether or not another frame follows.
+        let limit = length + PREFIX;
+        while frame.len() < length {
+            let remaining = limit - frame.len();
             if frame.len() == frame.capacity() {
                 // Grow to at most twice the bytes received.
-                frame.reserve(frame.len().min(limit - frame.len()));
+                frame.reserve(frame.len().min(remaining));
             }
-            let remaining = limit - frame.len();
             if self.from.read_buf(&mut (&mut frame).limit(remaining)).await? == 0 {
-                return Err(FrameEnd::Truncated { got: frame.len(), length: wanted });
+                return Err(FrameEnd::Truncated { got: frame.len(), length });
             }
         }
-        self.ahead.put_slice(&frame[wanted..]);
-        frame.truncate(wanted);
+
+        self.ahead.put_slice(&frame[length..]);
+        frame.truncate(length);
         self.arrived = Instant::now();
-        self.largest = self.largest.max(wanted);
+        self.largest = self.largest.max(length);
         Ok(frame.freeze())
     }
 
-    /// Waits until the client disconnects, unless it sends too much first. Its frames can still be read.
+    /// Waits until the client disconnects. Its frames can still be read afterwards.
+    ///
+    /// The end of a stream shows only behind its data, so this buffers what arrives. After [`MAX_WATCHED`]
+    /// bytes it stops reading, and never completes.
     pub(crate) async fn closed(&mut self) -> FrameEnd {
         while self.ahead.len() < MAX_WATCHED {
             self.has_grown |= self.ahead.len() > READ_AHEAD;
@@ -122,8 +131,20 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         std::future::pending().await
     }
 
-    async fn fill(&mut self) -> Result<(), FrameEnd> {
-        // The requests that piled up have been taken, and the connection may now be idle for long.
+    /// Consumes and checks the length prefix. The start of a TLS handshake reads as a huge length.
+    fn take_length(&mut self) -> Result<usize, FrameEnd> {
+        let length = self.ahead.get_i32();
+        match usize::try_from(length) {
+            Ok(length) if length <= self.max_bytes => Ok(length),
+            _ if is_tls_record(&length.to_be_bytes()) => Err(FrameEnd::UnexpectedTls),
+            _ => Err(FrameEnd::Length { length, max: self.max_bytes }),
+        }
+    }
+
+    /// Reads while the next length prefix is incomplete. An idle connection waits here.
+    async fn read_more_of_prefix(&mut self) -> Result<(), FrameEnd> {
+        // Free a grown buffer: the requests that piled up are gone, and the connection may now be idle for
+        // long.
         if std::mem::take(&mut self.has_grown) {
             self.ahead = BytesMut::from(&self.ahead[..]);
         }
@@ -131,11 +152,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let before = self.ahead.len();
         match self.read_ahead().await? {
             0 if before == 0 => Err(FrameEnd::Closed),
-            0 => Err(FrameEnd::Truncated { got: before, length: 4 }),
+            0 => Err(FrameEnd::Truncated { got: before, length: PREFIX }),
             _ => Ok(()),
         }
     }
 
+    /// Reads once into `ahead`, and returns the number of bytes. 0 means that the client has closed.
     async fn read_ahead(&mut self) -> std::io::Result<usize> {
         self.ahead.reserve(READ_AHEAD);
         let read = self.from.read_buf(&mut (&mut self.ahead).limit(READ_AHEAD)).await?;

@@ -1,4 +1,7 @@
 //! Limits the requests in which each small item causes much more work or memory.
+//!
+//! A partition takes four bytes in a request, but needs a lookup and an entry in the response. So the limit
+//! on a request's size is not enough. `Call::read_limited` applies this one before the handler runs.
 
 use minikafka_wire::{self as wire, Request};
 
@@ -14,6 +17,7 @@ pub(super) trait Items: Request {
     fn items(&self) -> usize;
 }
 
+/// Passes a request on, or closes the connection if it has too many items.
 pub(super) fn limited<R: Items>(request: R) -> Result<R, CloseReason> {
     match request.items() {
         ..=MAX_ITEMS => Ok(request),
@@ -30,18 +34,19 @@ pub(super) fn weight(name: &str, items: usize) -> usize {
     items.max(1).saturating_mul(1 + name.len() / 256)
 }
 
-/// Adds up [`weight`] over elements with a name field and a list field.
+/// Counts the items under each element's name, such as the partitions under each topic, by their [`weight`].
 macro_rules! under {
     ($elements:expr, $name:ident, $list:ident) => {
-        $elements.map(|it| weight(&it.$name, it.$list.len())).sum::<usize>()
+        $elements.map(|element| weight(&element.$name, element.$list.len())).sum::<usize>()
     };
 }
 
+/// Implements [`Items`] for each request type, with the closure that counts its items.
 macro_rules! items {
-    ($($module:ident::$request:ident => |$it:ident| $count:expr;)*) => {$(
-        impl Items for wire::$module::$request {
+    ($($module:ident::$type:ident => |$request:ident| $count:expr;)*) => {$(
+        impl Items for wire::$module::$type {
             fn items(&self) -> usize {
-                let $it = self;
+                let $request = self;
                 $count
             }
         }
@@ -49,94 +54,103 @@ macro_rules! items {
 }
 
 items! {
-    add_partitions_to_txn::AddPartitionsToTxnRequest => |it| {
-        let topics = it.transactions.iter().flat_map(|it| &it.topics).chain(&it.v3_and_below_topics);
-        it.transactions.len() + under!(topics, name, partitions)
+    add_partitions_to_txn::AddPartitionsToTxnRequest => |request| {
+        let batched = request.transactions.iter().flat_map(|transaction| &transaction.topics);
+        request.transactions.len() + under!(batched.chain(&request.v3_and_below_topics), name, partitions)
     };
     alter_client_quotas::AlterClientQuotasRequest =>
-        |it| it.entries.iter().map(|it| 1 + it.entity.len() + it.ops.len()).sum();
-    alter_configs::AlterConfigsRequest => |it| under!(it.resources.iter(), resource_name, configs);
-    alter_partition_reassignments::AlterPartitionReassignmentsRequest => |it| {
-        let replicas = it.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas);
-        under!(it.topics.iter(), name, partitions) + replica_lists(replicas)
+        |request| request.entries.iter().map(|entry| 1 + entry.entity.len() + entry.ops.len()).sum();
+    alter_configs::AlterConfigsRequest => |request| under!(request.resources.iter(), resource_name, configs);
+    alter_partition_reassignments::AlterPartitionReassignmentsRequest => |request| {
+        let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+        let replicas = partitions.flat_map(|partition| &partition.replicas);
+        under!(request.topics.iter(), name, partitions) + replica_lists(replicas)
     };
     alter_replica_log_dirs::AlterReplicaLogDirsRequest =>
-        |it| under!(it.dirs.iter().flat_map(|it| &it.topics), name, partitions);
+        |request| under!(request.dirs.iter().flat_map(|dir| &dir.topics), name, partitions);
     alter_share_group_offsets::AlterShareGroupOffsetsRequest =>
-        |it| under!(it.topics.iter(), topic_name, partitions);
+        |request| under!(request.topics.iter(), topic_name, partitions);
     alter_user_scram_credentials::AlterUserScramCredentialsRequest =>
-        |it| it.deletions.len() + it.upsertions.len();
-    consumer_group_describe::ConsumerGroupDescribeRequest => |it| it.group_ids.len();
-    consumer_group_heartbeat::ConsumerGroupHeartbeatRequest => |it| {
-        let owned = it.topic_partitions.iter().flatten().map(|it| it.partitions.len().max(1)).sum::<usize>();
-        owned + it.subscribed_topic_names.as_ref().map_or(0, Vec::len)
+        |request| request.deletions.len() + request.upsertions.len();
+    consumer_group_describe::ConsumerGroupDescribeRequest => |request| request.group_ids.len();
+    consumer_group_heartbeat::ConsumerGroupHeartbeatRequest => |request| {
+        let owned = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len().max(1));
+        owned.sum::<usize>() + request.subscribed_topic_names.as_ref().map_or(0, Vec::len)
     };
-    create_acls::CreateAclsRequest => |it| it.creations.len();
-    create_partitions::CreatePartitionsRequest => |it| {
-        let assignments = || it.topics.iter().flat_map(|it| it.assignments.iter().flatten());
-        it.topics.len() + assignments().count() + replica_lists(assignments().map(|it| &it.broker_ids))
+    create_acls::CreateAclsRequest => |request| request.creations.len();
+    create_partitions::CreatePartitionsRequest => |request| {
+        let assignments = || request.topics.iter().flat_map(|topic| topic.assignments.iter().flatten());
+        let replicas = replica_lists(assignments().map(|assignment| &assignment.broker_ids));
+        request.topics.len() + assignments().count() + replicas
     };
-    create_topics::CreateTopicsRequest => |it| {
-        let assignments = || it.topics.iter().flat_map(|it| &it.assignments);
-        let replicas = replica_lists(assignments().map(|it| &it.broker_ids));
-        under!(it.topics.iter(), name, configs) + assignments().count() + replicas
+    create_topics::CreateTopicsRequest => |request| {
+        let assignments = || request.topics.iter().flat_map(|topic| &topic.assignments);
+        let replicas = replica_lists(assignments().map(|assignment| &assignment.broker_ids));
+        under!(request.topics.iter(), name, configs) + assignments().count() + replicas
     };
-    delete_acls::DeleteAclsRequest => |it| it.filters.len();
-    delete_groups::DeleteGroupsRequest => |it| it.groups_names.len();
-    delete_records::DeleteRecordsRequest => |it| under!(it.topics.iter(), name, partitions);
-    delete_share_group_offsets::DeleteShareGroupOffsetsRequest => |it| it.topics.len();
-    delete_topics::DeleteTopicsRequest => |it| it.topics.len() + it.topic_names.len();
-    describe_configs::DescribeConfigsRequest => |it| it.resources.len();
-    describe_groups::DescribeGroupsRequest => |it| it.groups.len();
-    describe_log_dirs::DescribeLogDirsRequest => |it| under!(it.topics.iter().flatten(), topic, partitions);
-    describe_producers::DescribeProducersRequest => |it| under!(it.topics.iter(), name, partition_indexes);
-    describe_quorum::DescribeQuorumRequest => |it| under!(it.topics.iter(), topic_name, partitions);
-    describe_share_group_offsets::DescribeShareGroupOffsetsRequest => |it| {
-        let topics = it.groups.iter().flat_map(|it| it.topics.iter().flatten());
-        it.groups.len() + under!(topics, topic_name, partitions)
+    delete_acls::DeleteAclsRequest => |request| request.filters.len();
+    delete_groups::DeleteGroupsRequest => |request| request.groups_names.len();
+    delete_records::DeleteRecordsRequest => |request| under!(request.topics.iter(), name, partitions);
+    delete_share_group_offsets::DeleteShareGroupOffsetsRequest => |request| request.topics.len();
+    delete_topics::DeleteTopicsRequest => |request| request.topics.len() + request.topic_names.len();
+    describe_configs::DescribeConfigsRequest => |request| request.resources.len();
+    describe_groups::DescribeGroupsRequest => |request| request.groups.len();
+    describe_log_dirs::DescribeLogDirsRequest =>
+        |request| under!(request.topics.iter().flatten(), topic, partitions);
+    describe_producers::DescribeProducersRequest =>
+        |request| under!(request.topics.iter(), name, partition_indexes);
+    describe_quorum::DescribeQuorumRequest => |request| under!(request.topics.iter(), topic_name, partitions);
+    describe_share_group_offsets::DescribeShareGroupOffsetsRequest => |request| {
+        let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
+        request.groups.len() + under!(topics, topic_name, partitions)
     };
-    describe_transactions::DescribeTransactionsRequest => |it| it.transactional_ids.len();
+    describe_transactions::DescribeTransactionsRequest => |request| request.transactional_ids.len();
     describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
-        |it| it.users.as_ref().map_or(0, Vec::len);
+        |request| request.users.as_ref().map_or(0, Vec::len);
     elect_leaders::ElectLeadersRequest =>
-        |it| under!(it.topic_partitions.iter().flatten(), topic, partitions);
-    fetch::FetchRequest => |it| {
-        under!(it.topics.iter(), topic, partitions) + under!(it.forgotten_topics_data.iter(), topic, partitions)
+        |request| under!(request.topic_partitions.iter().flatten(), topic, partitions);
+    fetch::FetchRequest => |request| {
+        let forgotten = under!(request.forgotten_topics_data.iter(), topic, partitions);
+        under!(request.topics.iter(), topic, partitions) + forgotten
     };
-    find_coordinator::FindCoordinatorRequest => |it| it.coordinator_keys.len();
+    find_coordinator::FindCoordinatorRequest => |request| request.coordinator_keys.len();
     incremental_alter_configs::IncrementalAlterConfigsRequest =>
-        |it| under!(it.resources.iter(), resource_name, configs);
-    leave_group::LeaveGroupRequest => |it| it.members.len();
-    list_offsets::ListOffsetsRequest => |it| under!(it.topics.iter(), name, partitions);
+        |request| under!(request.resources.iter(), resource_name, configs);
+    leave_group::LeaveGroupRequest => |request| request.members.len();
+    list_offsets::ListOffsetsRequest => |request| under!(request.topics.iter(), name, partitions);
     list_partition_reassignments::ListPartitionReassignmentsRequest =>
-        |it| under!(it.topics.iter().flatten(), name, partition_indexes);
-    offset_commit::OffsetCommitRequest => |it| under!(it.topics.iter(), name, partitions);
-    offset_delete::OffsetDeleteRequest => |it| under!(it.topics.iter(), name, partitions);
-    offset_fetch::OffsetFetchRequest => |it| {
-        let batched = it.groups.iter().flat_map(|it| it.topics.iter().flatten());
-        let single = it.topics.iter().flatten();
-        it.groups.len() + under!(batched, name, partition_indexes) + under!(single, name, partition_indexes)
+        |request| under!(request.topics.iter().flatten(), name, partition_indexes);
+    offset_commit::OffsetCommitRequest => |request| under!(request.topics.iter(), name, partitions);
+    offset_delete::OffsetDeleteRequest => |request| under!(request.topics.iter(), name, partitions);
+    offset_fetch::OffsetFetchRequest => |request| {
+        let batched = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
+        let single = request.topics.iter().flatten();
+        let partitions = under!(batched, name, partition_indexes) + under!(single, name, partition_indexes);
+        request.groups.len() + partitions
     };
-    offset_for_leader_epoch::OffsetForLeaderEpochRequest => |it| under!(it.topics.iter(), topic, partitions);
-    produce::ProduceRequest => |it| under!(it.topic_data.iter(), name, partition_data);
+    offset_for_leader_epoch::OffsetForLeaderEpochRequest =>
+        |request| under!(request.topics.iter(), topic, partitions);
+    produce::ProduceRequest => |request| under!(request.topic_data.iter(), name, partition_data);
     share_acknowledge::ShareAcknowledgeRequest =>
-        |it| it.topics.iter().map(|it| it.partitions.len().max(1)).sum();
-    share_fetch::ShareFetchRequest => |it| {
-        let forgotten = it.forgotten_topics_data.iter().map(|it| it.partitions.len());
-        it.topics.iter().map(|it| it.partitions.len()).chain(forgotten).map(|count| count.max(1)).sum()
+        |request| request.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
+    share_fetch::ShareFetchRequest => |request| {
+        let listed = request.topics.iter().map(|topic| topic.partitions.len());
+        let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
+        listed.chain(forgotten).map(|count| count.max(1)).sum()
     };
-    share_group_describe::ShareGroupDescribeRequest => |it| it.group_ids.len();
+    share_group_describe::ShareGroupDescribeRequest => |request| request.group_ids.len();
     share_group_heartbeat::ShareGroupHeartbeatRequest =>
-        |it| it.subscribed_topic_names.as_ref().map_or(0, Vec::len);
-    sync_group::SyncGroupRequest => |it| it.assignments.len();
-    txn_offset_commit::TxnOffsetCommitRequest => |it| under!(it.topics.iter(), name, partitions);
-    update_features::UpdateFeaturesRequest => |it| it.feature_updates.len();
-    write_txn_markers::WriteTxnMarkersRequest => |it| {
-        it.markers.len() + under!(it.markers.iter().flat_map(|it| &it.topics), name, partition_indexes)
+        |request| request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
+    sync_group::SyncGroupRequest => |request| request.assignments.len();
+    txn_offset_commit::TxnOffsetCommitRequest => |request| under!(request.topics.iter(), name, partitions);
+    update_features::UpdateFeaturesRequest => |request| request.feature_updates.len();
+    write_txn_markers::WriteTxnMarkersRequest => |request| {
+        let topics = request.markers.iter().flat_map(|marker| &marker.topics);
+        request.markers.len() + under!(topics, name, partition_indexes)
     };
 }
 
-/// Replica lists count only if they are longer than any real one.
+/// Counts one item for every 16 brokers of a replica list, so that a list of a real length counts nothing.
 fn replica_lists<'a>(lists: impl Iterator<Item = &'a Vec<i32>>) -> usize {
     lists.map(|brokers| brokers.len() / 16).sum()
 }

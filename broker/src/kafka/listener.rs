@@ -2,8 +2,8 @@
 //! gRPC, which it detects by the HTTP/2 preface or by ALPN.
 //!
 //! Ports are bound at start-up, but connections are refused until the metadata has caught up. Followers are
-//! served from then on. Kafka clients wait until the broker is unfenced: before that it would report a cluster
-//! without itself, and a sole broker would refuse to create a topic.
+//! served from then on. Kafka clients wait until the broker is unfenced: before that it would report a
+//! cluster without itself, and a sole broker would refuse to create a topic.
 
 use std::io;
 use std::net::SocketAddr;
@@ -54,7 +54,9 @@ pub(crate) struct BindError {
 impl BoundListener {
     /// Binds the port. Port 0 lets the operating system choose.
     pub(crate) fn bind(settings: &ListenerSettings) -> Result<BoundListener, BindError> {
-        let (name, at) = (settings.name.clone(), net::host_port(&settings.bind.0, settings.bind.1));
+        let name = settings.name.clone();
+        let (host, port) = &settings.bind;
+        let at = net::host_port(host, *port);
         match net::bind(&at) {
             Ok(socket) => Ok(BoundListener { name, address: socket.address(), socket }),
             Err(source) => Err(BindError { name, at, source }),
@@ -83,6 +85,7 @@ pub(crate) struct Acceptor {
     dispatch: Arc<KafkaApis>,
     grpc: Option<mpsc::Sender<Stream>>,
     quota: ConnectionQuota,
+    /// `None` on a PLAINTEXT listener.
     security: Option<ListenerSecurity>,
     /// Whether this process has ever been unfenced.
     started: watch::Receiver<bool>,
@@ -96,7 +99,9 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
     let disk = &acceptor.dispatch.diagnostics.disk;
     // Dropping the set closes the connections.
     let mut connections = JoinSet::new();
+    // Set while the controller has this broker refuse clients, because its cluster may be a mistake.
     let mut suspension = acceptor.dispatch.gate.suspension();
+
     loop {
         let (stream, address) = tokio::select! {
             accepted = socket.accept() => accepted,
@@ -109,12 +114,14 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
             }
             () = stop.wait() => return,
         };
+
         // A secured listener bounds its handshakes itself, and counts only authenticated clients.
         let permit = if acceptor.security.is_none() { acceptor.quota.try_acquire() } else { None };
         let acceptor = Arc::clone(&acceptor);
         let offload = Offload::new(Arc::clone(&acceptor.dispatch.workers));
         let client = Client::anonymous(address, Arc::clone(&name), offload.clone());
         let connection = async move { acceptor.handle(stream, client, permit).await };
+        // The task is polled on the blocking pool while it does expensive work or the disk is slow.
         connections.spawn(disk.isolate_while(connection, move || offload.begin_poll()));
     }
 }
@@ -137,17 +144,24 @@ impl Acceptor {
         Acceptor { dispatch, grpc, quota, security, started, warnings }
     }
 
+    /// Serves a Kafka client, or passes a gRPC connection on. `permit` is its slot under `max.connections`.
     async fn handle(&self, stream: TcpStream, client: Client, permit: Option<Permit>) {
         let Some(grpc) = &self.grpc else { return self.serve_kafka(stream, client, permit).await };
+
+        // Only the first bytes tell a broker from a client, so a connection above the limit may wait for
+        // them.
+        let is_above_limit = permit.is_none() && self.security.is_none();
         let transport = &self.dispatch.explainer.security.brokers;
         let is_grpc = tokio::select! {
             biased;
             is_grpc = transport.is_grpc(&stream, client.address) => is_grpc,
-            () = self.quota.evicted(), if permit.is_none() && self.security.is_none() => return self.log_rejection(&client),
+            () = self.quota.evicted(), if is_above_limit => return self.log_rejection(&client),
             () = sleep(self.dispatch.settings.connection_idle) => return,
         };
+
         match is_grpc {
             Ok(true) => {
+                // Other nodes do not count towards `max.connections`.
                 drop(permit);
                 let Some(stream) = transport.accept(stream, client.address).await else { return };
                 // The gRPC server is gone only when the broker stops.
@@ -158,27 +172,26 @@ impl Acceptor {
         }
     }
 
+    /// Waits until the broker has been unfenced, serves the client, and reports how its connection ended.
     async fn serve_kafka(&self, stream: TcpStream, mut client: Client, permit: Option<Permit>) {
         let settings = &self.dispatch.settings;
         let mut started = self.started.clone();
-        if !matches!(timeout(settings.connection_idle, started.wait_for(|it| *it)).await, Ok(Ok(_))) {
+        let unfenced = started.wait_for(|has_started| *has_started);
+        if !matches!(timeout(settings.connection_idle, unfenced).await, Ok(Ok(_))) {
             return;
         }
-        // A closed connection sends the client on to its next bootstrap server. Any response could keep it here.
+        // A closed connection sends the client on to its next bootstrap server. Any response could keep it
+        // here.
         if self.dispatch.gate.is_suspended() {
             return;
         }
+
         let end = match &self.security {
             Some(security) => {
                 Box::pin(serve_secured(security, &self.quota, stream, &mut client, &self.dispatch)).await
             }
             None => {
-                if permit.is_none() {
-                    let reason =
-                        format!("max.connections ({}) is reached, so it has to wait", self.quota.limit());
-                    self.record_refusal(ClientRefusal::ConnectionLimit, &client, &reason);
-                }
-                let permit = if permit.is_some() { permit } else { self.quota.acquire(client.address).await };
+                let permit = if permit.is_some() { permit } else { self.wait_for_permit(&client).await };
                 let Some(_permit) = permit else {
                     return self.log_rejection(&client);
                 };
@@ -186,10 +199,24 @@ impl Acceptor {
                 serve(stream, &[], settings.request_max_bytes, &mut client, &*self.dispatch).await
             }
         };
+
         if let Some(kind) = refusal_kind(&end) {
             self.record_refusal(kind, &client, &end.to_string());
         }
-        match &end {
+        self.log_end(&client, &end);
+    }
+
+    /// Waits for a slot under `max.connections`. Returns `None` if the connection must close instead.
+    async fn wait_for_permit(&self, client: &Client) -> Option<Permit> {
+        let reason = format!("max.connections ({}) is reached, so it has to wait", self.quota.limit());
+        self.record_refusal(ClientRefusal::ConnectionLimit, client, &reason);
+        self.quota.acquire(client.address).await
+    }
+
+    /// Ordinary disconnects are no warning. The warnings are limited, because a refused client keeps
+    /// reconnecting.
+    fn log_end(&self, client: &Client, end: &ConnectionEnd) {
+        match end {
             ConnectionEnd::Frame(FrameEnd::Io(error)) | ConnectionEnd::Write(error)
                 if error.kind() == io::ErrorKind::TimedOut =>
             {
@@ -210,6 +237,7 @@ impl Acceptor {
         }
     }
 
+    /// Keeps the refusal as evidence for `explain`.
     fn record_refusal(&self, kind: ClientRefusal, client: &Client, reason: &str) {
         self.dispatch.diagnostics.refused_clients.record(
             kind,
@@ -226,7 +254,8 @@ impl Acceptor {
     }
 }
 
-/// Whether the client is to blame for the end of its connection. A secured listener records failed handshakes itself.
+/// Whether the client is to blame for the end of its connection. A secured listener records failed handshakes
+/// itself.
 fn refusal_kind(end: &ConnectionEnd) -> Option<ClientRefusal> {
     // A controller that does not know the inter-broker listener tries gRPC on each.
     const HTTP2_PREFACE: i32 = i32::from_be_bytes(*b"PRI ");

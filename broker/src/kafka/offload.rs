@@ -2,6 +2,7 @@
 //!
 //! The connection's whole task is polled on the blocking pool for as long as an [`Offloaded`] exists, so its
 //! requests keep their order and a handler needs no second form. Ordinary requests never pay for a hand-off.
+//! A *worker* is not a thread, but a permit to run one piece of expensive work.
 //!
 //! A connection keeps one other thread for its reads while it catches up. The alternatives are worse:
 //!
@@ -59,14 +60,35 @@ impl Work {
         let is_cheap = match key {
             ApiKey::Produce => frame.len() <= MAX_INLINE_PRODUCE_BYTES,
             _ if frame.len() > MAX_INLINE_BYTES => false,
-            ApiKey::Metadata => {
-                let mut partitions = 0;
-                image().topics().values().all(|topic| {
-                    partitions += topic.partitions.len();
-                    partitions <= MAX_INLINE_METADATA_PARTITIONS
-                })
-            }
-            ApiKey::Fetch
+            ApiKey::Metadata => is_small_cluster(&image()),
+            _ => is_routine(key),
+        };
+
+        if is_cheap {
+            None
+        } else if frame.len() > LARGE_REQUEST_BYTES {
+            Some(Work::LargeRequest)
+        } else {
+            Some(Work::Request)
+        }
+    }
+}
+
+/// Whether a Metadata response is cheap even if it lists every topic. The count stops at the limit.
+fn is_small_cluster(image: &Image) -> bool {
+    let mut partitions = 0;
+    image.topics().values().all(|topic| {
+        partitions += topic.partitions.len();
+        partitions <= MAX_INLINE_METADATA_PARTITIONS
+    })
+}
+
+/// The APIs, besides Produce and Metadata, that producers and consumers use all the time. The others are for
+/// administration, where even a small request may list every group or partition.
+fn is_routine(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::Fetch
             | ApiKey::ListOffsets
             | ApiKey::OffsetForLeaderEpoch
             | ApiKey::ApiVersions
@@ -87,21 +109,16 @@ impl Work {
             | ApiKey::AddPartitionsToTxn
             | ApiKey::AddOffsetsToTxn
             | ApiKey::TxnOffsetCommit
-            | ApiKey::EndTxn => true,
-            _ => false,
-        };
-        (!is_cheap).then_some(if frame.len() > LARGE_REQUEST_BYTES {
-            Work::LargeRequest
-        } else {
-            Work::Request
-        })
-    }
+            | ApiKey::EndTxn
+    )
 }
 
 /// Limits how much work of each kind runs at once, and with that its memory.
 #[derive(Debug)]
 pub(crate) struct Workers {
+    /// Indexed by [`Work`].
     permits: [Semaphore; 4],
+    /// When a read last got a worker.
     last_read_started: Mutex<Instant>,
 }
 
@@ -117,7 +134,10 @@ impl Default for Workers {
 }
 
 impl Workers {
-    /// Returns `None` once the queue has stood still for a while, and from then on at once.
+    /// Waits for a worker for as long as the queue moves.
+    ///
+    /// Returns `None` if none is free and no read has got one for [`MAX_READ_STANDSTILL`]. The caller then
+    /// reads without a worker, so that a few hung files do not stop the reads of all others.
     async fn acquire_for_read(&self) -> Option<SemaphorePermit<'_>> {
         let mut acquire = pin!(self.permits[Work::Read as usize].acquire());
         loop {
@@ -128,6 +148,8 @@ impl Workers {
             } else {
                 timeout_at(deadline, &mut acquire).await.ok()
             };
+
+            // After a timeout, check again: a read further ahead may have started, which moves the deadline.
             if let Some(permit) = permit {
                 *self.last_read_started.lock() = Instant::now();
                 return permit.ok();
@@ -143,9 +165,11 @@ pub(crate) struct Offload(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     workers: Arc<Workers>,
+    /// How many [`Offloaded`] exist.
     guards: AtomicUsize,
     /// Whether the current poll is on the blocking pool.
     is_on_pool: AtomicBool,
+    /// When the last long read ended. The connection stays on the pool for [`LONG_READS_LAST`] after it.
     last_long_read: Mutex<Option<Instant>>,
 }
 
@@ -155,7 +179,8 @@ pub(crate) struct Offloaded(Offload);
 
 impl Drop for Offloaded {
     fn drop(&mut self) {
-        self.0.0.guards.fetch_sub(1, Ordering::Relaxed);
+        let Offloaded(Offload(shared)) = self;
+        shared.guards.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -173,20 +198,22 @@ impl Offload {
     pub(super) fn begin_poll(&self) -> bool {
         let mut last_long_read = self.0.last_long_read.lock();
         last_long_read.take_if(|at| at.elapsed() >= LONG_READS_LAST);
-        let is_active = last_long_read.is_some() || self.0.guards.load(Ordering::Relaxed) > 0;
-        self.0.is_on_pool.store(is_active, Ordering::Relaxed);
-        is_active
+
+        let needs_pool = last_long_read.is_some() || self.0.guards.load(Ordering::Relaxed) > 0;
+        self.0.is_on_pool.store(needs_pool, Ordering::Relaxed);
+        needs_pool
     }
 
-    /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything else.
+    /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything
+    /// else.
     pub(super) async fn start(&self, work: Work) -> (Offloaded, SemaphorePermit<'_>) {
         let permit =
             self.0.workers.permits[work as usize].acquire().await.expect("the semaphore is never closed");
         (self.leave_network_thread().await, permit)
     }
 
-    /// Runs large or cold reads on the blocking pool. The connection stays there to send them, and for the next
-    /// request of a consumer that is catching up.
+    /// Runs large or cold reads on the blocking pool. The connection stays there to send them, and for the
+    /// next request of a consumer that is catching up.
     pub(super) async fn run_large_reads<T>(&self, reads: impl FnOnce() -> T) -> T {
         let _offloaded = self.leave_network_thread().await;
         let _permit = self.0.workers.acquire_for_read().await;
@@ -195,10 +222,12 @@ impl Offload {
         result
     }
 
-    /// Runs reads whose size is not known before. If they take long, the following ones leave the network thread.
+    /// Runs reads whose size is not known before. If they take long, the following ones leave the network
+    /// thread.
     pub(super) async fn run_reads<T>(&self, reads: impl FnOnce() -> T) -> T {
         let is_on_pool = self.0.is_on_pool.load(Ordering::Relaxed);
         let _permit = if is_on_pool { self.0.workers.acquire_for_read().await } else { None };
+
         let started = Instant::now();
         let result = reads();
         if started.elapsed() >= LONG_READ {
@@ -211,10 +240,13 @@ impl Offload {
         *self.0.last_long_read.lock() = Some(Instant::now());
     }
 
+    /// Returns once the connection's task is polled on the blocking pool.
     async fn leave_network_thread(&self) -> Offloaded {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
-        // The thread is chosen before each poll of the connection, which may poll a response more than once.
+
+        // One yield may not be enough: the thread changes only between two polls of the connection, and one
+        // of those may poll this future several times.
         while !self.0.is_on_pool.load(Ordering::Relaxed) {
             tokio::task::yield_now().await;
         }

@@ -1,16 +1,32 @@
 //! Checks that a Produce payload is exactly one complete v2 record batch. As in Kafka, bytes after the last
 //! complete batch are ignored.
+//!
+//! Only the framing is checked here. The CRC and the records are checked later, with the topic's settings.
+//!
+//! ```text
+//! 0             8        12             16      17    21           23      61
+//! | base offset | length | leader epoch | magic | CRC | attributes | ...   | records
+//!                        └─ `length` counts from here
+//! ```
 
 use bytes::Bytes;
 
-/// Base offset and length field.
+/// The positions of the fields in a batch.
+const LENGTH_AT: usize = 8;
+const MAGIC_AT: usize = 16;
+const ATTRIBUTES_AT: usize = 21;
+/// The size of the base offset and the length field.
 const OVERHEAD: usize = 12;
-/// Length up to and including the magic byte.
-const UP_TO_MAGIC: usize = 17;
 /// Minimum record size in any format, excluding the overhead.
 const SHORTEST: i32 = 14;
 /// Header size of a v2 batch.
 const HEADER: usize = 61;
+
+/// The parts of the attributes.
+const CODEC_MASK: i16 = 0x07;
+const TRANSACTIONAL_FLAG: i16 = 0x10;
+/// The highest codec that Kafka defines.
+const ZSTD: i16 = 4;
 
 /// The result of checking a payload's framing.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,58 +48,67 @@ pub(crate) struct Attributes(i16);
 impl Attributes {
     /// Part of a transaction.
     pub(crate) fn is_transactional(self) -> bool {
-        self.0 & 0x10 != 0
+        self.0 & TRANSACTIONAL_FLAG != 0
     }
 
     /// The compression type is undefined.
     pub(crate) fn is_unknown_codec(self) -> bool {
-        self.0 & 7 > 4
+        self.0 & CODEC_MASK > ZSTD
     }
 
     /// Compressed with zstd.
     pub(crate) fn is_zstd(self) -> bool {
-        self.0 & 7 == 4
+        self.0 & CODEC_MASK == ZSTD
     }
 }
 
-enum Step {
-    Batch { size: usize, magic: u8 },
-    End,
+/// A batch of any format that has all of its bytes.
+struct CompleteBatch {
+    size: usize,
+    magic: u8,
 }
 
-fn step(bytes: &[u8]) -> Result<Step, String> {
-    let Some(length) = bytes.get(8..OVERHEAD).and_then(|field| field.try_into().ok()).map(i32::from_be_bytes)
-    else {
-        return Ok(Step::End);
-    };
+/// Finds the batch at the start of `bytes`. Returns `None` if they end before it does.
+///
+/// # Errors
+/// Kafka's message for an impossible length or magic byte.
+fn first_batch(bytes: &[u8]) -> Result<Option<CompleteBatch>, String> {
+    let length_field = bytes.get(LENGTH_AT..OVERHEAD).and_then(|field| field.try_into().ok());
+    let Some(length) = length_field.map(i32::from_be_bytes) else { return Ok(None) };
     if length < SHORTEST {
         return Err(format!("Record size {length} is less than the minimum record overhead ({SHORTEST})"));
     }
-    let Some(magic) = bytes.get(UP_TO_MAGIC - 1).copied() else { return Ok(Step::End) };
+
+    let Some(magic) = bytes.get(MAGIC_AT).copied() else { return Ok(None) };
     if magic > 2 {
         return Err(format!("Invalid magic found in record: {}", magic.cast_signed()));
     }
+
     let size = usize::try_from(length).unwrap_or(usize::MAX).saturating_add(OVERHEAD);
-    Ok(if size > bytes.len() { Step::End } else { Step::Batch { size, magic } })
+    Ok(if size > bytes.len() { None } else { Some(CompleteBatch { size, magic }) })
 }
 
 /// Checks the framing of a payload.
 pub(crate) fn payload(records: Option<Bytes>) -> Payload {
     // Kafka never responds to null records. Here they are rejected like empty ones.
     let Some(mut records) = records else { return Payload::Invalid };
-    match step(&records) {
-        Err(message) => Payload::Unreadable(message),
-        Ok(Step::End) => Payload::Invalid,
-        Ok(Step::Batch { size, magic }) => match step(&records[size..]) {
-            Err(message) => Payload::Corrupt(message),
-            Ok(Step::End) if magic == 2 && size >= HEADER => {
-                records.truncate(size);
-                let attributes = Attributes(i16::from_be_bytes([records[21], records[22]]));
-                Payload::Batch(records, attributes)
-            }
-            Ok(Step::Batch { .. } | Step::End) => Payload::Invalid,
-        },
+
+    let CompleteBatch { size, magic } = match first_batch(&records) {
+        Ok(Some(batch)) => batch,
+        Ok(None) => return Payload::Invalid,
+        Err(message) => return Payload::Unreadable(message),
+    };
+    let has_second_batch = match first_batch(&records[size..]) {
+        Ok(second) => second.is_some(),
+        Err(message) => return Payload::Corrupt(message),
+    };
+    if has_second_batch || magic != 2 || size < HEADER {
+        return Payload::Invalid;
     }
+
+    records.truncate(size);
+    let attributes = i16::from_be_bytes([records[ATTRIBUTES_AT], records[ATTRIBUTES_AT + 1]]);
+    Payload::Batch(records, Attributes(attributes))
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! Tells a request when its *turn* has come: when the connection has responded to all earlier ones.
 //!
-//! [`WriteWindow`](minikafka_replication::WriteWindow) decides how many writes may start before their turn.
-//! Other requests never overlap with writes. The refusal of a write waits for its turn, except for errors of
-//! authorization or format, and for the first write that finds the disk full.
+//! Kafka starts each request in its turn. Here a write may be appended earlier, as far as
+//! [`WriteWindow`](minikafka_replication::WriteWindow) allows. Other requests never overlap with writes.
+//!
+//! A write that would be refused waits for its turn and is tried again, because Kafka might have accepted it
+//! by then. Exceptions are errors of authorization or format, and the first write that finds the disk full.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -11,17 +13,21 @@ use std::task::Poll;
 
 use futures::task::AtomicWaker;
 
-/// Shows the request that a connection is starting whether all earlier responses have been sent.
+/// Shared by a connection's response writer and its handlers.
 ///
-/// A refusal that depends on the partition's state waits for those responses, except the first on a disk that
-/// has just filled. Authorization and format errors are decided on arrival.
+/// It speaks only of the request that is being started, whose own response is not queued yet. There is one
+/// such request at a time, so one flag and one waker are enough. Gathered Produce requests share the flag of
+/// the first.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Turn(Arc<Backlog>);
 
 #[derive(Debug, Default)]
 struct Backlog {
+    /// Whether the connection has queued responses that are not completely sent.
     has_responses: AtomicBool,
+    /// Whether the latest write had `acks=all` without idempotence, so that its retry would be stored again.
     risks_duplicates: AtomicBool,
+    /// Wakes the request that waits for its turn.
     waker: AtomicWaker,
 }
 
@@ -32,6 +38,7 @@ impl Turn {
 
     pub(crate) async fn wait(&self) {
         poll_fn(|context| {
+            // Registered before the check, so that a wake-up right after it is not missed.
             self.0.waker.register(context.waker());
             if self.has_come() { Poll::Ready(()) } else { Poll::Pending }
         })

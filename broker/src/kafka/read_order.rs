@@ -1,8 +1,8 @@
 //! Lets the partitions of a connection take turns while the response budget shortens its fetches.
 //!
-//! A client that expects all of its partitions to fit has no reason to rotate them. Continuing after the last one
-//! served would not do either: some clients shuffle their partitions, and most leave out those that they have just
-//! received. So the partition that has waited longest is read first.
+//! A client that expects all of its partitions to fit has no reason to rotate them. Continuing after the last
+//! one served would not do either: some clients shuffle their partitions, and most leave out those that they
+//! have just received. So the partition that has waited longest is read first.
 
 use std::sync::Arc;
 
@@ -17,7 +17,9 @@ pub(crate) type ReadOrderOfConnection = Arc<Mutex<ReadOrder>>;
 pub(crate) struct ReadOrder {
     /// The number of the last recorded response in which each partition had its turn.
     last_turns: HashMap<TopicPartition, u64>,
+    /// How many responses have been recorded.
     responses: u64,
+    /// The size of `last_turns` when the partitions that this broker no longer hosts were last removed.
     len_after_sweep: usize,
 }
 
@@ -26,6 +28,7 @@ impl ReadOrder {
     pub(crate) fn sort<T>(&self, reads: &mut [T], partition: impl Fn(&T) -> TopicPartition) {
         if reads.len() > 1 {
             reads.rotate_left(rand::rng().random_range(0..reads.len()));
+            // The sort is stable, and `None` comes first: a partition that has never had a turn.
             reads.sort_by_cached_key(|read| self.last_turns.get(&partition(read)).copied());
         }
     }

@@ -14,7 +14,8 @@ pub(crate) enum Reply {
     Now(Frame),
     /// The synchronous part is done and the request is waiting. Responses are still sent in request order.
     Later(Pin<Box<dyn Future<Output = Result<Frame, CloseReason>> + Send>>),
-    /// The request must wait before it can write. The connection starts no other request until it has.
+    /// The synchronous part is not done: it must wait before it can go on, for example to append. The
+    /// connection starts no other request until this future has completed.
     Deferred(Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>),
     /// The client expects no response (Produce with acks=0).
     Nothing,
@@ -95,13 +96,15 @@ impl Responder {
         F: Future<Output = R> + Send + 'static,
     {
         let mut frame = Box::pin(async move { self.frame(&response.await) });
+        // Tokio's cooperative budget could make a ready future seem pending.
         match tokio::task::unconstrained(frame.as_mut()).now_or_never() {
             Some(ready) => ready.map(Reply::Now),
             None => Ok(Reply::Later(frame)),
         }
     }
 
-    /// Responds when the future completes.
+    /// Responds when the future completes. The connection first polls it when all earlier responses are
+    /// ready.
     pub(crate) fn later<R, F>(self, response: F) -> Reply
     where
         R: Response + Send,

@@ -1,8 +1,14 @@
 //! Bounds the memory of the responses that clients have not read yet, and shares it among the fetches.
 //!
 //! A response counts from its first read until its last byte is sent, which never happens if the client has
-//! stopped. So a fetch gets only a part of what is free, and never less than [`MIN_SHARE`]. Nothing waits for the
-//! budget. Followers replicate over another protocol, and do not count.
+//! stopped. So a fetch gets only a part of what is free, and never less than [`MIN_SHARE`]. Nothing waits for
+//! the budget. Followers replicate over another protocol, and do not count.
+//!
+//! | Free | A fetch with a small `min_bytes` may take |
+//! |---|---|
+//! | 256 MiB | 64 MiB |
+//! | 40 MiB | 10 MiB |
+//! | 4 MiB or less | 1 MiB |
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,14 +20,15 @@ const BUDGET: usize = 256 << 20;
 const PARTS: usize = 4;
 /// What a fetch may take even if nothing is free.
 const MIN_SHARE: usize = 1 << 20;
-/// The bounds of the unsent bytes at which a connection starts no further request. The lower one leaves space for
-/// the responses to pipelined writes.
+/// The bounds of the unsent bytes at which a connection starts no further request. The lower one leaves space
+/// for the responses to pipelined writes.
 const MIN_CONNECTION_BYTES: usize = 64 << 10;
 const MAX_CONNECTION_BYTES: usize = 16 << 20;
 
 /// The budget of one broker.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseBudget {
+    /// The bytes of all encoded responses that are not completely sent, and of all reservations.
     unsent: Arc<AtomicUsize>,
 }
 
@@ -48,8 +55,10 @@ impl ResponseBudget {
         self.unsent.fetch_add(bytes, Ordering::Relaxed);
     }
 
+    /// Stops counting bytes that were sent or dropped.
     pub(super) fn release(&self, bytes: usize) {
-        self.unsent.fetch_sub(bytes, Ordering::Relaxed);
+        let unsent_before = self.unsent.fetch_sub(bytes, Ordering::Relaxed);
+        debug_assert!(bytes <= unsent_before, "only bytes that were counted are released");
     }
 
     /// The record bytes that a fetch with this `min_bytes` could take now.
@@ -70,24 +79,26 @@ impl ResponseBudget {
     }
 }
 
-/// Counts the records of a response while they are read, so that concurrent fetches see each other. It is dropped
-/// when the response goes to its connection, which counts it from then on.
+/// Counts the records of a response while they are read, so that concurrent fetches see each other. It is
+/// dropped when the response goes to its connection, which counts it from then on.
 #[derive(Debug)]
 pub(super) struct Reservation<'a> {
     budget: &'a ResponseBudget,
     min_bytes: usize,
     /// The record bytes that the response has so far.
     kept: usize,
-    /// Those, and the limit of the current read.
+    /// What it has added to the budget's count: `kept`, and the limit of the current read.
     counted: usize,
 }
 
 impl Reservation<'_> {
-    /// Reserves up to `wanted` bytes for the next read, and returns how many.
+    /// Reserves up to `wanted` bytes for the next read, and returns how many. All reads of a response have
+    /// one share together. What an earlier read has reserved and not kept is released.
     pub(super) fn reserve(&mut self, wanted: usize) -> usize {
         let mut granted = 0;
         let _always_updated =
             self.budget.unsent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unsent| {
+                debug_assert!(self.counted <= unsent, "the budget counts every reservation");
                 let of_others = unsent - self.counted;
                 granted = share(of_others, self.min_bytes).saturating_sub(self.kept).min(wanted);
                 Some(of_others + self.kept + granted)
@@ -162,11 +173,12 @@ mod tests {
             let budget = ResponseBudget::default();
             let mut reservations = Vec::from_iter((0..100).map(|_| budget.reservation(min_bytes)));
             for _ in 0..DEFAULT_MAX_BYTES / partition_bytes {
-                let granted = Vec::from_iter(reservations.iter_mut().map(|it| it.reserve(partition_bytes)));
-                reservations.iter_mut().zip(granted).for_each(|(it, bytes)| it.keep(bytes));
+                let granted =
+                    Vec::from_iter(reservations.iter_mut().map(|fetch| fetch.reserve(partition_bytes)));
+                reservations.iter_mut().zip(granted).for_each(|(fetch, bytes)| fetch.keep(bytes));
             }
 
-            assert!(reservations.iter().all(|it| it.kept >= MIB));
+            assert!(reservations.iter().all(|fetch| fetch.kept >= MIB));
             assert!(budget.unsent() <= BUDGET + 100 * MIB, "{}", budget.unsent());
             drop(reservations);
             assert_eq!(budget.unsent(), 0);
@@ -184,6 +196,15 @@ mod tests {
         assert_eq!(budget.unsent(), 4 * MIB);
         reservation.keep(10);
         assert_eq!(budget.unsent(), 3 * MIB + 10);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "only bytes that were counted")]
+    fn a_response_may_not_be_released_twice() {
+        let budget = with_unsent(MIB);
+        budget.release(MIB);
+        budget.release(MIB);
     }
 
     #[test]

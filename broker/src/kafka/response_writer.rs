@@ -1,4 +1,13 @@
-//! Writes the responses of one connection in request order. Those that are ready together share a system call.
+//! Writes the responses of one connection in request order. Those that are ready together share a system
+//! call.
+//!
+//! ```text
+//! push ──► queue ── gather ──► writing ── poll_flush ──► socket ──► finish_sent
+//! ```
+//!
+//! Only the response at the front of the queue is polled. The writer knows which requests are unfinished, so
+//! it also decides when the connection may start another. A *write* is a Produce request, and the *write
+//! window* says how many of them may be unfinished at once.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -52,42 +61,50 @@ pub(super) enum WriteEnd {
 /// A response that is being written.
 struct Writing<'a> {
     size: usize,
+    /// Whether it has no error code. An error shrinks the write window.
     succeeded: bool,
     request: InFlight<'a>,
 }
 
-/// It has no task of its own, and makes progress whenever the connection waits in one of its methods.
+/// The sending half of a connection. It has no task of its own, and makes progress whenever the connection
+/// waits in one of its methods.
 pub(super) struct ResponseWriter<'a, W> {
-    to: W,
+    socket: W,
+    /// Closed while the broker must not respond, as when another process may have replaced it.
     gate: &'a ResponseGate,
+    /// The wait for a closed gate, which is kept from one poll to the next.
     gate_opened: Option<BoxFuture<'a, ()>>,
+    /// The responses that are not being written yet, in request order.
     queue: VecDeque<(Response, InFlight<'a>)>,
     /// The number of the request that must be queued or skipped next.
     next_number: u64,
-    /// The responses that are being written.
+    /// The bytes of `writing` that the socket has not taken yet.
     gathered: Frame,
+    /// The responses that are being written together.
     writing: Vec<Writing<'a>>,
     /// The bytes of the encoded responses of this connection, which count against the budget.
     buffered: usize,
     budget: &'a ResponseBudget,
+    /// What the diagnostics record about this client.
     activity: Activity,
     /// Either all unfinished requests are writes, and are counted here, or none is.
     writes: WriteWindow,
     /// The origin of the window's times.
     opened: Instant,
+    /// Tells the next request's handler whether all queued responses have been sent.
     turn: Turn,
 }
 
 impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
     pub(super) fn new(
-        to: W,
+        socket: W,
         gate: &'a ResponseGate,
         budget: &'a ResponseBudget,
         activity: Activity,
         turn: Turn,
     ) -> Self {
         ResponseWriter {
-            to,
+            socket,
             gate,
             gate_opened: None,
             queue: VecDeque::new(),
@@ -106,12 +123,15 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
     /// Queues a response behind those of all earlier requests.
     pub(super) fn push(&mut self, response: Response, request: InFlight<'a>) {
         self.take_in_order(&request);
+        debug_assert!(self.queue.len() < MAX_IN_FLIGHT, "a request starts only if the queue has capacity");
 
         if let Response::Ready(frame) = &response {
-            self.count(frame.len());
+            self.count_unsent(frame.len());
         }
         self.queue.push_back((response, request));
         self.turn.response_queued();
+
+        // The Produce handler has noted whether a retry would be stored twice. If so, writes overlap less.
         self.writes.risks_duplicates = self.turn.risks_duplicates();
     }
 
@@ -119,7 +139,9 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
     pub(super) fn skip(&mut self, request: InFlight<'a>) {
         self.take_in_order(&request);
 
-        if !self.writes.is_empty() {
+        let has_unfinished_writes = !self.writes.is_empty();
+        debug_assert_eq!(request.is_write, has_unfinished_writes, "writes overlap only with each other");
+        if has_unfinished_writes {
             self.writes.cancel();
         }
         request.watch.finish();
@@ -138,6 +160,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         if !is_write {
             return self.writes.is_empty();
         }
+
         let follows_other_request = self.writes.is_empty() && !self.turn.has_come();
         !follows_other_request && self.writes.try_start(self.window_time(now))
     }
@@ -185,11 +208,12 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         poll_fn(|context| self.poll_write(context)).await
     }
 
+    /// Converts to the write window's time, which counts from the opening of the connection.
     fn window_time(&self, at: Instant) -> Mono {
         Mono::default().after(at.saturating_duration_since(self.opened))
     }
 
-    fn count(&mut self, bytes: usize) {
+    fn count_unsent(&mut self, bytes: usize) {
         self.buffered += bytes;
         self.budget.add(bytes);
     }
@@ -201,9 +225,10 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
                 self.gather(context);
             }
             if self.writing.is_empty() {
+                // Nothing is ready: the queue is empty, or its first entry waits or closes the connection.
                 let Some((Response::Close(reason), _)) = self.queue.front() else { return Poll::Pending };
                 // The client may be gone already. The close reason is the error worth reporting.
-                let _half_closed = ready!(Pin::new(&mut self.to).poll_shutdown(context));
+                let _half_closed = ready!(Pin::new(&mut self.socket).poll_shutdown(context));
                 return Poll::Ready(WriteEnd::Closed(reason.clone()));
             }
 
@@ -216,6 +241,8 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
 
     /// Releases the buffer space and the places in the write window of the responses that were just sent.
     fn finish_sent(&mut self) {
+        debug_assert!(self.gathered.is_empty(), "a response is finished only after its last byte");
+
         let now = Instant::now();
         let window_time = self.window_time(now);
         for Writing { size, succeeded, request } in self.writing.drain(..) {
@@ -249,7 +276,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
                         break;
                     }
                     Poll::Ready(Ok(frame)) => {
-                        self.count(frame.len());
+                        self.count_unsent(frame.len());
                         frame
                     }
                 },
@@ -261,6 +288,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             self.gathered.append(frame);
         }
 
+        // In the request metrics, the time of waiting ends here and that of sending begins.
         if !self.writing.is_empty() {
             let now = Instant::now();
             for response in &mut self.writing {
@@ -269,19 +297,22 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         }
     }
 
-    /// Writes headers and record slices with vectored I/O, without copying them into one buffer.
+    /// Waits for the gate, and then sends `gathered`. Vectored I/O saves copying headers and record slices
+    /// into one buffer.
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.gate.is_open() {
             let gate = self.gate;
             ready!(self.gate_opened.get_or_insert_with(|| Box::pin(gate.opened())).as_mut().poll(context));
             self.gate_opened = None;
         }
+
         while !self.gathered.is_empty() {
-            if ready!(poll_write_buf(Pin::new(&mut self.to), context, &mut self.gathered))? == 0 {
+            let written = ready!(poll_write_buf(Pin::new(&mut self.socket), context, &mut self.gathered))?;
+            if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
         }
-        Pin::new(&mut self.to).poll_flush(context)
+        Pin::new(&mut self.socket).poll_flush(context)
     }
 }
 

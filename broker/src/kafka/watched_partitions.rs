@@ -1,8 +1,9 @@
 //! What a connection remembers of its partitions from one Fetch request to the next.
 //!
-//! A consumer of many quiet partitions repeats almost the same request. A partition that had nothing to read stays
-//! parked in its replica. Until that reports a change, the same fetch gets the same offsets without a lock. This
-//! needs no fetch session, which librdkafka does not use.
+//! A consumer of many quiet partitions repeats almost the same request. A partition that had nothing to read
+//! is *idle*, and the connection keeps watching its replica after the response. Until that reports a change,
+//! the same fetch gets the same offsets without the replica's lock. This needs no fetch session, which
+//! librdkafka does not use.
 
 use std::sync::Arc;
 
@@ -22,13 +23,16 @@ const SPARE_ENTRIES: usize = 64;
 #[derive(Debug)]
 pub(crate) struct WatchedPartitions {
     replicas: Arc<ReplicaManager>,
+    /// Learns from the replicas which partitions have changed.
     pub(crate) watcher: PartitionWatcher,
     /// In the order in which they were first fetched. Clients mostly keep that order, so the entry after the
     /// last one used is tried before `places`, which would miss the processor's cache.
     entries: Vec<Entry>,
+    /// The position of each partition in `entries`.
     places: HashMap<TopicPartition, usize>,
+    /// The position after that of the entry that was used last.
     next_place: usize,
-    /// Counts the requests.
+    /// The number of the current request.
     request: u64,
 }
 
@@ -38,10 +42,11 @@ struct Entry {
     /// The last request with this partition, and its index there.
     request: u64,
     index: usize,
+    /// The fetch that found nothing, and the offsets that it got. A change of the partition clears it.
     idle: Option<(IdleFetch, LogOffsets)>,
 }
 
-/// All of a fetch that decides whether it finds nothing.
+/// The parameters of a fetch that decide whether it finds nothing. Its size limit is not among them.
 #[derive(Debug, PartialEq, Eq)]
 struct IdleFetch {
     position: Offset,
@@ -60,14 +65,18 @@ impl IdleFetch {
 }
 
 impl WatchedPartitions {
-    /// Starts a request with so many partitions.
+    /// Takes the connection's state for a request with so many partitions. The handler puts it back at the
+    /// end.
+    ///
+    /// Single entries are never removed. Once there are far more than the request needs, it starts without
+    /// any.
     pub(crate) fn take(
         kept: &WatchedByConnection,
         replicas: &Arc<ReplicaManager>,
         partitions: usize,
     ) -> WatchedPartitions {
         let kept = kept.lock().take();
-        let kept = kept.filter(|it| it.entries.len() <= 2 * partitions + SPARE_ENTRIES);
+        let kept = kept.filter(|watched| watched.entries.len() <= 2 * partitions + SPARE_ENTRIES);
         let mut watched = kept.unwrap_or_else(|| WatchedPartitions {
             replicas: Arc::clone(replicas),
             watcher: replicas.watch_partitions(),
@@ -76,18 +85,22 @@ impl WatchedPartitions {
             next_place: 0,
             request: 0,
         });
+
         watched.request += 1;
         watched.watcher.set_waiting(false);
+        // The partitions that have changed since the last request are no longer idle.
         watched.take_changed();
         watched
     }
 
     /// Notes the index of a known partition in the current request.
     fn visit(&mut self, at: TopicPartition, index: usize) -> Option<&mut Entry> {
-        let is_next = self.entries.get(self.next_place).is_some_and(|it| it.at == at);
+        let is_next = self.entries.get(self.next_place).is_some_and(|entry| entry.at == at);
         let place = if is_next { self.next_place } else { *self.places.get(&at)? };
         self.next_place = place + 1;
+
         let entry = &mut self.entries[place];
+        debug_assert_eq!(entry.at, at, "a partition's place holds its own entry");
         entry.request = self.request;
         entry.index = index;
         Some(entry)
@@ -96,10 +109,12 @@ impl WatchedPartitions {
     /// The offsets of a partition that has not changed since the same fetch found nothing in it.
     pub(crate) fn still_idle(&mut self, index: usize, request: &ReadRequest) -> Option<LogOffsets> {
         let entry = self.visit(request.at, index)?;
-        entry.idle.as_ref().filter(|(fetch, _)| *fetch == IdleFetch::of(request)).map(|(_, offsets)| *offsets)
+        let (idle_fetch, offsets) = entry.idle.as_ref()?;
+        if *idle_fetch == IdleFetch::of(request) { Some(*offsets) } else { None }
     }
 
-    /// Inspects the partition at `index` of the request, and watches it.
+    /// Finds out what a read of the partition at `index` of the request would return, and watches the
+    /// partition.
     pub(crate) fn inspect(
         &mut self,
         index: usize,
@@ -111,23 +126,28 @@ impl WatchedPartitions {
             Inspection::Idle(offsets) => Some((IdleFetch::of(request), offsets)),
             Inspection::Readable { .. } | Inspection::Read(_) => None,
         };
+
         if let Some(entry) = self.visit(request.at, index) {
             entry.idle = idle;
         } else {
             self.places.insert(request.at, self.entries.len());
             self.entries.push(Entry { at: request.at, request: self.request, index, idle });
+            debug_assert_eq!(self.places.len(), self.entries.len(), "each partition has one entry");
         }
         found
     }
 
-    /// The indexes in the current request of the partitions that must be inspected again.
+    /// Marks the partitions that have changed as no longer idle. Returns the indexes of those in the current
+    /// request, which must be inspected again.
     pub(crate) fn take_changed(&mut self) -> Vec<usize> {
         let mut indexes = Vec::new();
         for at in self.watcher.take_changed() {
             if let Some(place) = self.places.get(&at) {
                 let entry = &mut self.entries[*place];
                 entry.idle = None;
-                indexes.extend((entry.request == self.request).then_some(entry.index));
+                if entry.request == self.request {
+                    indexes.push(entry.index);
+                }
             }
         }
         indexes

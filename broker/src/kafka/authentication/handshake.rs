@@ -1,4 +1,11 @@
 //! Runs the TLS and SASL handshakes of a new connection, and then serves its requests.
+//!
+//! ```text
+//! TLS ──► SASL ──► a slot under max.connections ──► the last SASL response ──► requests
+//! ```
+//!
+//! A listener may have only one of the two handshakes. Until they are done, a connection counts against the
+//! listener's limit on pending handshakes, so clients without credentials cannot use up `max.connections`.
 
 use std::io;
 use std::sync::Arc;
@@ -40,6 +47,7 @@ struct Remainder {
     ahead: BytesMut,
 }
 
+/// Why a client did not get through the handshakes.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
@@ -62,6 +70,21 @@ enum Failure {
     Abandoned(#[from] Abandoned),
 }
 
+impl Failure {
+    /// Whether the client may merely have given up, as one does that has reached another broker first.
+    fn may_be_harmless(&self) -> bool {
+        matches!(
+            self,
+            Failure::Tls(HandshakeError::Closed | HandshakeError::Io(_))
+                | Failure::Frame(_)
+                | Failure::Write(_)
+                | Failure::Abandoned(_)
+                // An idle client's session expires too, and it connects again.
+                | Failure::Sasl(SessionError::Expired | SessionError::Closed(_))
+        )
+    }
+}
+
 /// Serves one connection of a secured listener until it ends.
 pub(in crate::kafka) async fn serve_secured(
     security: &ListenerSecurity,
@@ -74,6 +97,8 @@ pub(in crate::kafka) async fn serve_secured(
     let peer = client.address.ip();
     let handshake = Box::pin(authenticate(security, session.as_mut(), tcp, client, apis));
     let result = security.pending.run(peer, handshake).await;
+
+    // A client whose OAuth token was refused may just disconnect. The refusal is then the reason to report.
     if let Some(refusal) = session.as_mut().and_then(SaslSession::take_refusal) {
         return refused(client, &Failure::Sasl(refusal), apis).into();
     }
@@ -85,6 +110,7 @@ pub(in crate::kafka) async fn serve_secured(
             Err(Failure::Frame(end)) => return end.into(),
             Err(failure) => return refused(client, &failure, apis).into(),
         };
+
     let Some(_permit) = quota.acquire(client.address).await else {
         return CloseReason::TooManyConnections(quota.limit()).into();
     };
@@ -92,25 +118,19 @@ pub(in crate::kafka) async fn serve_secured(
     if let Err(error) = stream.write_all(&response).await.and(stream.flush().await) {
         return error.into();
     }
+
     let handler = Authenticated { apis, session: session.map(Mutex::new) };
     let end = serve(stream, &ahead, apis.settings.request_max_bytes, client, &handler).await;
+
+    // The token of a re-authentication may have been refused in the same way.
     let refusal = handler.session.and_then(|session| session.into_inner().take_refusal());
     refusal.map_or(end, |refusal| refused(client, &Failure::Sasl(refusal), apis).into())
 }
 
-/// Also tells `explain`, unless the client may merely have given up, as one does that has reached another broker first.
+/// Returns the reason for closing the connection, and records it for `explain` unless it may be harmless.
 fn refused(client: &Client, failure: &Failure, apis: &KafkaApis) -> CloseReason {
     let reason = unauthenticated(client, failure);
-    let has_gone = matches!(
-        failure,
-        Failure::Tls(HandshakeError::Closed | HandshakeError::Io(_))
-            | Failure::Frame(_)
-            | Failure::Write(_)
-            | Failure::Abandoned(_)
-            // An idle client's session expires too, and it connects again.
-            | Failure::Sasl(SessionError::Expired | SessionError::Closed(_))
-    );
-    if !has_gone {
+    if !failure.may_be_harmless() {
         let refused = &apis.diagnostics.refused_clients;
         refused.record(ClientRefusal::Handshake, client.address.ip(), RefusedAt::Broker, &reason.to_string());
     }
@@ -121,7 +141,8 @@ fn unauthenticated(client: &Client, error: &dyn std::error::Error) -> CloseReaso
     CloseReason::Unauthenticated { listener: client.listener.to_string(), reason: error.to_string() }
 }
 
-/// Sets the client's principal.
+/// Runs the handshakes, and sets the client's principal. That is the SASL user if the listener has SASL, and
+/// otherwise the mapped subject of the client's certificate. Without either, the client stays anonymous.
 async fn authenticate(
     security: &ListenerSecurity,
     session: Option<&mut SaslSession<'_>>,
@@ -136,20 +157,23 @@ async fn authenticate(
         }
         None => Stream::Plain(tcp),
     };
+
     let (user, remainder) = match (session, stream.peer_certificate().map(tls::subject)) {
         (Some(session), _) => exchange_sasl(session, &mut stream, client, apis).await?,
         (None, Some(subject)) => {
-            let user = subject.as_deref().map_or(Ok(None), |subject| security.mapping.user(subject))?;
-            (user.ok_or_else(|| Failure::Unmapped(subject.unwrap_or_default()))?, Remainder::default())
+            let mapped = subject.as_deref().map_or(Ok(None), |subject| security.mapping.user(subject))?;
+            let user = mapped.ok_or_else(|| Failure::Unmapped(subject.unwrap_or_default()))?;
+            (user, Remainder::default())
         }
         (None, None) => return Ok((stream, Remainder::default())),
     };
+
     client.principal = format!("User:{user}").into();
     tracing::debug!("{client} authenticated as {:?}", client.principal);
     Ok((stream, remainder))
 }
 
-/// Handles one small request at a time until the session has a user.
+/// Handles one small request at a time until the session has a user. The last response is returned unsent.
 async fn exchange_sasl(
     session: &mut SaslSession<'_>,
     stream: &mut Stream,
@@ -158,30 +182,40 @@ async fn exchange_sasl(
 ) -> Result<(String, Remainder), Failure> {
     let (read, mut write) = tokio::io::split(stream);
     let mut frames = FrameReader::new(read, &[], session.settings.max_request_bytes);
+
     loop {
         let frame = frames.next().await.map_err(|end| match end {
             FrameEnd::Length { length, max } => Failure::TooLarge { length, max },
             other => Failure::Frame(other),
         })?;
+
         let (response, failure) = match session.receive(frame) {
+            // Only ApiVersions gets here, which responds at once.
             Ok(Step::Dispatch(frame)) => match apis.begin(client, frame).map_err(SessionError::from)? {
                 Begun::Reply(Reply::Now(response)) => (response.to_bytes(), None),
                 _ => return Err(SessionError::Malformed.into()),
             },
             Ok(Step::Respond(response)) => (response.to_bytes(), None),
             Ok(Step::BareToken(token)) => {
-                ([&(token.len() as u32).to_be_bytes(), token.as_bytes()].concat().into(), None)
+                let length = (token.len() as u32).to_be_bytes();
+                ([&length, token.as_bytes()].concat().into(), None)
             }
             Ok(Step::Reject(response, error)) => (response.to_bytes(), Some(error)),
             Err(error) => (Bytes::new(), Some(error)),
         };
+
         if failure.is_some() {
+            // The delay slows down the guessing of passwords.
             sleep(session.settings.failure_delay).await;
         } else if let Some(user) = session.user() {
             return Ok((user.to_owned(), Remainder { response, ahead: frames.into_unread() }));
         }
+
         let written = write.write_all(&response).await.and(write.flush().await);
-        failure.map_or(Ok(()), Err)?;
+        // A failed authentication says more than a failure to send its response.
+        if let Some(failure) = failure {
+            return Err(failure.into());
+        }
         written?;
     }
 }
@@ -189,6 +223,7 @@ async fn exchange_sasl(
 /// Passes requests to the handlers for as long as the SASL session, if any, is valid.
 struct Authenticated<'a> {
     apis: &'a KafkaApis,
+    /// Only this connection takes the lock. It is there because [`RequestHandler::begin`] has `&self`.
     session: Option<Mutex<SaslSession<'a>>>,
 }
 
@@ -201,10 +236,12 @@ impl RequestHandler for Authenticated<'_> {
         self.apis.interceptor()
     }
 
+    /// The session sees each frame first. It handles those of a re-authentication (KIP-368) itself.
     fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Begun, CloseReason> {
         let Some(mut session) = self.session.as_ref().map(Mutex::lock) else {
             return self.apis.begin(client, frame);
         };
+
         match session.receive(frame).map_err(|error| unauthenticated(client, &error))? {
             Step::Dispatch(frame) => self.apis.begin(client, frame),
             Step::Respond(response) => {
@@ -215,6 +252,8 @@ impl RequestHandler for Authenticated<'_> {
             }
             // Re-authentication requires SaslHandshake v1.
             Step::BareToken(_) => Err(unauthenticated(client, &SessionError::Malformed)),
+            // The client gets its error. The session then refuses the next frame, which closes the
+            // connection.
             Step::Reject(response, error) => {
                 tracing::warn!("{client}: {}", unauthenticated(client, &error));
                 let delay = sleep(session.settings.failure_delay);

@@ -1,4 +1,13 @@
 //! The SASL state of one connection. Every frame passes through it before it can reach a handler.
+//!
+//! ```text
+//! Start ── SaslHandshake ──► Exchanging ── the last SaslAuthenticate ──► Authenticated
+//!                                ▲                                            │
+//!                                └── SaslHandshake, if the session expires ───┘
+//! ```
+//!
+//! Only ApiVersions may come before the handshake. Any other frame out of order leads to `Failed`, as wrong
+//! credentials do. `handshake.rs` reads the frames, and performs the [`Step`] for each.
 
 use std::time::{Duration, Instant};
 
@@ -49,16 +58,24 @@ pub(super) enum Step {
 }
 
 enum State {
+    /// No mechanism is chosen yet.
     Start,
+    /// Client and broker exchange the tokens of a mechanism.
     Exchanging(Box<Exchange>),
+    /// Requests pass until `expires`. The client is told the `lifetime`, so that it can authenticate again in
+    /// time.
     Authenticated { lifetime: Option<Duration>, expires: Option<Instant> },
+    /// Every further frame is an error.
     Failed,
 }
 
 struct Exchange {
     mechanism: Mechanism,
+    /// How long the session will last: `connections.max.reauth.ms`, or less if an OAuth token expires sooner.
     lifetime: Option<Duration>,
+    /// After SaslHandshake v0, each frame is a token without a request header.
     bare_tokens: bool,
+    /// Set between the two rounds of SCRAM.
     scram: Option<scram::Server>,
 }
 
@@ -92,22 +109,24 @@ impl<'a> SaslSession<'a> {
         self.refusal.take().map(|refusal| SaslError::Token(*refusal).into())
     }
 
+    /// Decides what happens to the connection's next frame, and advances the state.
     pub(super) fn receive(&mut self, frame: Bytes) -> Result<Step, SessionError> {
-        // As in Kafka, only a session that expires can be renewed.
-        if let State::Authenticated { expires, .. } = self.state
-            && (expires.is_none() || !frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes()))
-        {
-            return match self.identity {
-                _ if expires.is_none_or(|expires| Instant::now() < expires) => Ok(Step::Dispatch(frame)),
-                Some((_, Mechanism::OAuthBearer)) => Err(SessionError::TokenExpired),
-                _ => Err(SessionError::Expired),
-            };
+        if let State::Authenticated { expires, .. } = self.state {
+            // As in Kafka, only a session that expires can be renewed. It may have expired already.
+            let is_renewal =
+                expires.is_some() && frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes());
+            if !is_renewal {
+                self.check_not_expired(expires)?;
+                return Ok(Step::Dispatch(frame));
+            }
         }
+
         let parsed = RequestFrame::parse(frame.clone());
         if matches!(self.state, State::Start) && is_version_negotiation(&parsed) {
             return Ok(Step::Dispatch(frame));
         }
-        // Only a successful step leaves the failed state again.
+
+        // The state is `Failed` unless the step sets another, so no error can leave the session usable.
         match (std::mem::replace(&mut self.state, State::Failed), parsed) {
             (State::Exchanging(exchange), _) if exchange.bare_tokens => {
                 self.evaluate(exchange, &frame).map(Step::BareToken)
@@ -120,12 +139,24 @@ impl<'a> SaslSession<'a> {
             {
                 self.handshake(&request)
             }
-            (State::Exchanging(_), Ok(request)) => out_of_turn(&request),
+            (State::Exchanging(_), Ok(request)) => refuse_during_exchange(&request),
             (_, Ok(request)) => Err(SessionError::Unexpected(request.key)),
             (_, Err(_)) => Err(SessionError::Malformed),
         }
     }
 
+    fn check_not_expired(&self, expires: Option<Instant>) -> Result<(), SessionError> {
+        if expires.is_none_or(|expires| Instant::now() < expires) {
+            return Ok(());
+        }
+
+        match self.identity {
+            Some((_, Mechanism::OAuthBearer)) => Err(SessionError::TokenExpired),
+            _ => Err(SessionError::Expired),
+        }
+    }
+
+    /// Handles SaslHandshake, which chooses the mechanism. The response always lists the enabled ones.
     fn handshake(&mut self, request: &RequestFrame) -> Result<Step, SessionError> {
         let SaslHandshakeRequest { mechanism: name } =
             request.decode().map_err(|_| SessionError::Malformed)?;
@@ -133,15 +164,20 @@ impl<'a> SaslSession<'a> {
         let mechanisms = enabled.iter().map(|(mechanism, _)| mechanism.name().to_owned()).collect();
         let respond =
             |error_code| responder(request).frame(&SaslHandshakeResponse { error_code, mechanisms });
-        let Some(&(mechanism, lifetime)) = enabled.iter().find(|(it, _)| it.name() == name) else {
+
+        let Some(&(mechanism, lifetime)) = enabled.iter().find(|(mechanism, _)| mechanism.name() == name)
+        else {
+            // The name is logged, and the client chooses its length.
             let error = SessionError::Mechanism(name.chars().take(20).collect());
             return Ok(Step::Reject(respond(ErrorCode::UnsupportedSaslMechanism.code())?, error));
         };
+
         let exchange = Exchange { mechanism, lifetime, bare_tokens: request.version == 0, scram: None };
         self.state = State::Exchanging(Box::new(exchange));
-        Ok(Step::Respond(respond(0)?))
+        Ok(Step::Respond(respond(ErrorCode::None.code())?))
     }
 
+    /// Handles SaslAuthenticate, which carries one token of the exchange.
     fn authenticate(
         &mut self,
         exchange: Box<Exchange>,
@@ -150,6 +186,7 @@ impl<'a> SaslSession<'a> {
         let SaslAuthenticateRequest { auth_bytes } = request.decode().map_err(|_| SessionError::Malformed)?;
         let mechanism = exchange.mechanism;
         let mut response = SaslAuthenticateResponse::default();
+
         match self.evaluate(exchange, &auth_bytes) {
             Ok(token) => {
                 response.auth_bytes = token.into();
@@ -160,30 +197,29 @@ impl<'a> SaslSession<'a> {
             }
             Err(error) => {
                 response.error_code = ErrorCode::SaslAuthenticationFailed.code();
-                // Kafka's messages. The exact reason is only logged.
-                response.error_message = Some(match (mechanism, &error) {
-                    (Mechanism::Plain, _) => "Authentication failed: Invalid username or password".to_owned(),
-                    (_, SessionError::Sasl(SaslError::Token(refusal))) => refusal.challenge(),
-                    _ => format!(
-                        "Authentication failed during authentication due to invalid credentials with SASL \
-                         mechanism {}",
-                        mechanism.name()
-                    ),
-                });
+                response.error_message = Some(failure_message(mechanism, &error));
                 Ok(Step::Reject(responder(request).frame(&response)?, error))
             }
         }
     }
 
-    /// Passes the client's token to the mechanism, and returns the server's.
+    /// Passes the client's token to the mechanism, and returns the server's. The state becomes `Exchanging`
+    /// if another round follows, and `Authenticated` after the last. After an error it stays `Failed`.
     fn evaluate(&mut self, mut exchange: Box<Exchange>, token: &[u8]) -> Result<String, SessionError> {
+        debug_assert!(
+            matches!(self.state, State::Failed),
+            "a session counts as failed until its token is accepted"
+        );
+
+        // This token only acknowledges the challenge that has refused the previous one.
         if let Some(refusal) = self.take_refusal() {
             return Err(refusal);
         }
         if token.len() > self.settings.max_request_bytes {
             return Err(SessionError::Malformed);
         }
-        let (user, last) = match (exchange.mechanism, exchange.scram.take()) {
+
+        let (user, last_token) = match (exchange.mechanism, exchange.scram.take()) {
             (Mechanism::Plain, _) => (self.settings.plain_users.verify(token)?, String::new()),
             (Mechanism::Scram(_), Some(server)) => server.finish(token)?,
             (Mechanism::Scram(mechanism), None) => {
@@ -196,6 +232,7 @@ impl<'a> SaslSession<'a> {
             (Mechanism::OAuthBearer, _) => {
                 let validator = self.settings.token_validator.as_ref().expect("the mechanism is enabled");
                 let grant = match validator.authenticate(token) {
+                    // OAUTHBEARER reports a bad token in a challenge, and fails in the next round (RFC 7628).
                     Err(SaslError::Token(refusal)) => {
                         self.state = State::Exchanging(exchange);
                         return Ok(self.refusal.insert(Box::new(refusal)).challenge());
@@ -206,19 +243,41 @@ impl<'a> SaslSession<'a> {
                 (grant.principal, String::new())
             }
         };
+
+        self.complete(user, &exchange)?;
+        Ok(last_token)
+    }
+
+    /// Starts or renews the session of a user whose credentials are valid. The connection keeps its first
+    /// principal, so a re-authentication as anyone else fails.
+    fn complete(&mut self, user: String, exchange: &Exchange) -> Result<(), SessionError> {
         let identity = (user, exchange.mechanism);
-        if *self.identity.get_or_insert_with(|| identity.clone()) != identity {
+        let first_identity = self.identity.get_or_insert_with(|| identity.clone());
+        if *first_identity != identity {
             return Err(SessionError::IdentityChanged);
         }
+
         let expires = exchange.lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         self.state = State::Authenticated { lifetime: exchange.lifetime, expires };
-        Ok(last)
+        Ok(())
     }
 }
 
-/// Refuses a request in the middle of an exchange. Only the APIs of the handshake get a response, because that of
-/// most others would need the request to be decoded.
-fn out_of_turn(request: &RequestFrame) -> Result<Step, SessionError> {
+/// Kafka's message for a failed authentication. The exact reason is not for the client, and is only logged.
+fn failure_message(mechanism: Mechanism, error: &SessionError) -> String {
+    match (mechanism, error) {
+        (Mechanism::Plain, _) => "Authentication failed: Invalid username or password".to_owned(),
+        (_, SessionError::Sasl(SaslError::Token(refusal))) => refusal.challenge(),
+        _ => format!(
+            "Authentication failed during authentication due to invalid credentials with SASL mechanism {}",
+            mechanism.name()
+        ),
+    }
+}
+
+/// Refuses a request in the middle of an exchange. Only the APIs of the handshake get a response, because
+/// that of most others would need the request to be decoded.
+fn refuse_during_exchange(request: &RequestFrame) -> Result<Step, SessionError> {
     let error = SessionError::Unexpected(request.key);
     let error_code = ErrorCode::IllegalSaslState.code();
     let response = match request.key {

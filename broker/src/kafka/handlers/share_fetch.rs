@@ -1,4 +1,8 @@
 //! ShareFetch and ShareAcknowledge: settle the records that a member holds, and lock new ones for it.
+//!
+//! Both requests (KIP-932) enter the member's share session, apply their acknowledgements
+//! (`share_request.rs`), and wait until the group's coordinator has stored them. ShareFetch then reads
+//! (`share_read.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +16,7 @@ use tokio::time::Instant;
 
 use super::fetch::FetchHandler;
 use super::share_read::read;
-use super::share_request::{Pending, Responses, ShareRequest};
+use super::share_request::{Pending, Responses, SessionFields, ShareRequest};
 use crate::coordinator::SharePartitionManager;
 use crate::kafka::authorization::Access;
 use crate::kafka::client::Client;
@@ -21,24 +25,40 @@ fn partition(topic: Uuid, index: i32) -> TopicPartition {
     TopicPartition { topic: TopicId(topic), partition: PartitionIndex(index) }
 }
 
+/// A ShareFetch that has updated its session and applied its acknowledgements.
+struct StartedFetch {
+    share: ShareRequest,
+    /// The partitions to read, in that order.
+    partitions: Vec<TopicPartition>,
+    pending: Pending,
+}
+
+/// Handles ShareFetch. The session and the acknowledgements are applied before this returns, and so in
+/// request order. The future waits and reads.
 pub(crate) fn fetch(
     mut request: ShareFetchRequest,
     client: &mut Client,
     access: Option<&Access>,
-    components: (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
+    shares: &Arc<SharePartitionManager>,
+    handler: &Arc<FetchHandler>,
 ) -> impl Future<Output = ShareFetchResponse> + use<> {
-    let quota_bytes = client.throttler.as_ref().map_or(i32::MAX, |it| it.max_fetch_bytes());
+    // Even the smallest quota leaves one byte, because a fetch with none would never get a batch.
+    let quota_bytes = client.throttler.as_ref().map_or(i32::MAX, |throttler| throttler.max_fetch_bytes());
     request.max_bytes = request.max_bytes.min(quota_bytes.max(1));
-    let (share, partitions, pending) = match start_fetch(&request, client, access, components) {
+
+    let started = start_fetch(&request, client, access, shares, handler);
+    let StartedFetch { share, partitions, pending } = match started {
         Ok(started) => started,
         Err(code) => {
             return Either::Left(ready(ShareFetchResponse { error_code: code.code(), ..Default::default() }));
         }
     };
+
     let arrived = Instant::now();
     let offload = client.offload.clone();
     Either::Right(async move {
-        // Locks that were taken first could expire while the response waits for a stalled coordinator.
+        // This comes before the read, whose locks could otherwise expire in the wait for a stalled
+        // coordinator.
         let acknowledged = results(pending).await;
         let mut responses = read(&share, &partitions, &request, arrived, &offload).await;
         if request.max_records > 0 && request.max_bytes > 0 {
@@ -48,7 +68,7 @@ pub(crate) fn fetch(
         let node_endpoints = share.finish(acknowledged, &mut responses);
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {
-            throttle_time_ms: share.charge(0),
+            throttle_time_ms: share.throttle_time_ms(),
             acquisition_lock_timeout_ms: share.settings.lock_duration.as_millis() as i32,
             responses: topics.collect(),
             node_endpoints,
@@ -65,62 +85,89 @@ fn add_idle_partitions(share: &ShareRequest, responses: &mut Responses) {
     }
 }
 
-/// Updates the session and applies the acknowledgements. Returns the partitions to read.
+/// Validates the request, applies its acknowledgements, and updates the partitions of its session.
 fn start_fetch(
     request: &ShareFetchRequest,
     client: &mut Client,
     access: Option<&Access>,
-    components: (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
-) -> Result<(ShareRequest, Vec<TopicPartition>, Pending), ErrorCode> {
+    shares: &Arc<SharePartitionManager>,
+    handler: &Arc<FetchHandler>,
+) -> Result<StartedFetch, ErrorCode> {
     let epoch = request.share_session_epoch;
     let named = request.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|it| (partition(topic.topic_id, it.partition_index), &it.acknowledgement_batches[..]))
+        topic.partitions.iter().map(|entry| {
+            (partition(topic.topic_id, entry.partition_index), &entry.acknowledgement_batches[..])
+        })
     });
     let acknowledged = named.clone().filter(|(_, batches)| !batches.is_empty());
+
+    // A request that opens a session must not acknowledge, and one that renews locks must not fetch.
+    let opens_and_acknowledges = epoch == OPEN_SESSION && acknowledged.clone().next().is_some();
     let limits = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
-    if (epoch == OPEN_SESSION && acknowledged.clone().next().is_some())
-        || (request.is_renew_ack && limits != [0; 4])
-    {
+    let renews_and_fetches = request.is_renew_ack && limits != [0; 4];
+    if opens_and_acknowledges || renews_and_fetches {
         return Err(ErrorCode::InvalidRequest);
     }
-    let ids = (request.group_id.as_deref(), request.member_id.as_deref());
-    let share = ShareRequest::enter(ids, epoch, client, access, components)?;
-    let added: Vec<_> = named.map(|(at, _)| at).collect();
-    let forgotten = request.forgotten_topics_data.iter();
-    let forgotten = forgotten.flat_map(|it| it.partitions.iter().map(|index| partition(it.topic_id, *index)));
+
+    let session =
+        SessionFields { group: request.group_id.as_deref(), member: request.member_id.as_deref(), epoch };
+    let share = ShareRequest::enter(session, client, access, shares, handler)?;
     let pending = share.acknowledge(acknowledged, request.is_renew_ack, epoch);
     if epoch == CLOSE_SESSION {
-        return Ok((share, Vec::new(), pending));
+        return Ok(StartedFetch { share, partitions: Vec::new(), pending });
     }
-    let forgotten: Vec<_> = forgotten.collect();
+
+    let added: Vec<_> = named.map(|(at, _)| at).collect();
+    let forgotten: Vec<_> = request
+        .forgotten_topics_data
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|index| partition(topic.topic_id, *index)))
+        .collect();
     let mut partitions =
-        share.shares.update(|it, now| it.change_session(now, &share.key, &added, &forgotten))?;
-    // Otherwise the first partition could use up the limits of every fetch. ShareAcknowledge advances the
-    // epoch too, so a remainder could skip partitions for ever. Multiples of the golden ratio reach them all.
-    let fraction = u64::from(epoch.unsigned_abs().wrapping_mul(0x9E37_79B9));
-    let first = ((fraction * partitions.len() as u64) >> 32) as usize;
-    partitions.rotate_left(first);
-    Ok((share, partitions, pending))
+        shares.update(|leader, now| leader.change_session(now, &share.key, &added, &forgotten))?;
+    rotate_by_epoch(&mut partitions, epoch);
+    Ok(StartedFetch { share, partitions, pending })
 }
 
+/// Varies the partition that is read first, which could otherwise use up the limits of every fetch.
+///
+/// `epoch % partitions.len()` would not do. ShareAcknowledge advances the epoch too, so a member that
+/// alternates the two requests would always start at the same one of two partitions. The fractional parts of
+/// the multiples of the golden ratio spread evenly, also if only every n-th is used.
+fn rotate_by_epoch(partitions: &mut [TopicPartition], epoch: i32) {
+    /// 0.618..., in units of 2^-32.
+    const GOLDEN_FRACTION: u32 = 0x9E37_79B9;
+
+    let fraction = u64::from(epoch.unsigned_abs().wrapping_mul(GOLDEN_FRACTION));
+    let first = ((fraction * partitions.len() as u64) >> 32) as usize;
+    partitions.rotate_left(first);
+}
+
+/// Handles ShareAcknowledge. The acknowledgements are applied before this returns, and the future waits until
+/// they are stored.
 pub(crate) fn acknowledge(
     request: &ShareAcknowledgeRequest,
     client: &mut Client,
     access: Option<&Access>,
-    components: (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
+    shares: &Arc<SharePartitionManager>,
+    handler: &Arc<FetchHandler>,
 ) -> impl Future<Output = ShareAcknowledgeResponse> + use<> {
-    let (ids, epoch) =
-        ((request.group_id.as_deref(), request.member_id.as_deref()), request.share_session_epoch);
-    let acknowledged = request.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|it| (partition(topic.topic_id, it.partition_index), &it.acknowledgement_batches[..]))
-    });
+    let epoch = request.share_session_epoch;
+    let session =
+        SessionFields { group: request.group_id.as_deref(), member: request.member_id.as_deref(), epoch };
     let share = match epoch {
+        // Only ShareFetch can open a session.
         OPEN_SESSION => Err(ErrorCode::InvalidShareSessionEpoch),
-        _ => ShareRequest::enter(ids, epoch, client, access, components),
+        _ => ShareRequest::enter(session, client, access, shares, handler),
     };
+
+    let acknowledged = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|entry| {
+            (partition(topic.topic_id, entry.partition_index), &entry.acknowledgement_batches[..])
+        })
+    });
     let started = share.map(|share| (share.acknowledge(acknowledged, request.is_renew_ack, epoch), share));
+
     async move {
         let (pending, share) = match started {
             Ok(started) => started,
@@ -128,11 +175,13 @@ pub(crate) fn acknowledge(
         };
         let mut responses = Responses::new();
         let node_endpoints = share.finish(results(pending).await, &mut responses);
-        let partition = |it: PartitionResponse| share_acknowledge::PartitionResponse {
-            partition_index: it.partition_index,
-            error_code: it.acknowledge_error_code,
-            error_message: it.acknowledge_error_message,
-            current_leader: it.current_leader,
+
+        // The results have ShareFetch's form, which has separate error fields for acknowledgements.
+        let partition = |response: PartitionResponse| share_acknowledge::PartitionResponse {
+            partition_index: response.partition_index,
+            error_code: response.acknowledge_error_code,
+            error_message: response.acknowledge_error_message,
+            current_leader: response.current_leader,
         };
         let topics = by_topic(responses).map(|(topic_id, partitions)| share_acknowledge::TopicResponse {
             topic_id,
@@ -160,6 +209,7 @@ async fn results(pending: Pending) -> Vec<(TopicPartition, ErrorCode)> {
     codes
 }
 
+/// Groups the responses by topic id, and gives each its partition index.
 fn by_topic(responses: Responses) -> impl Iterator<Item = (Uuid, Vec<PartitionResponse>)> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for (at, response) in responses {

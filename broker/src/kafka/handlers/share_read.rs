@@ -1,4 +1,14 @@
 //! Reads and locks records for a ShareFetch request, and waits if there are none.
+//!
+//! A fetch makes *rounds* over its partitions, until one yields a response or the deadline has passed. For
+//! each partition, a round takes three steps:
+//!
+//! 1. It gets the group's *position*, the first offset that is available to a member.
+//! 2. It reads the log from there, without holding the lock of the groups' state (`shares.update`).
+//! 3. It *acquires* records, which locks them for this member. Another member may have been faster.
+//!
+//! Members take turns. A fetch *yields* its records to a waiting member that was served less recently, and
+//! *overtakes* that member if it has not taken them after [`MAX_YIELD`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +22,7 @@ use minikafka_wire::share_fetch::{LeaderIdAndEpoch, PartitionResponse, ShareFetc
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::fetch::MAX_WAIT;
+use super::fetch::max_wait;
 use super::share_request::{Responses, ShareRequest};
 use crate::kafka::offload::Offload;
 use crate::kafka::response_budget::Reservation;
@@ -28,12 +38,15 @@ const MAX_YIELD: Duration = Duration::from_millis(20);
 
 /// Batches that have been read and not locked yet.
 struct Read {
+    /// The epoch since which this broker had led the partition at the read.
     leader_epoch: LeaderEpoch,
+    /// The position at which the read began.
     from: Offset,
     batches: Vec<LogBatch>,
     bytes: usize,
     /// Whether the read stopped before the end of the log.
     has_more: bool,
+    /// The high watermark, or the last stable offset for a `read_committed` group.
     readable_end: Offset,
 }
 
@@ -43,17 +56,19 @@ type Counts = BTreeMap<TopicPartition, (Offset, AvailableBytes)>;
 /// One pass over the partitions.
 struct Round<'a> {
     share: &'a ShareRequest,
+    /// How many records the fetch may still acquire, and whether it has any.
     limits: FetchLimits,
     /// What the request's `max_bytes` still allows.
     bytes_left: usize,
     /// The bytes that end the wait, which are no more than the response may have.
     min_bytes: usize,
+    /// Counts the records against the broker's budget for unsent responses.
     reservation: Reservation<'a>,
     /// Set if the budget has cut the last read short.
     is_shortened: bool,
     /// The high watermark to wait at, for each partition that was read.
     wait_at: Vec<(TopicPartition, Offset)>,
-    /// Set if a position has moved although nothing was acquired.
+    /// Set if the next round should start at once: a position has moved, or the quota has run out.
     repeat: bool,
     /// Whether to acquire records although it is another member's turn.
     overtake: bool,
@@ -65,13 +80,15 @@ struct Round<'a> {
 /// Whether a round may load the indexes of an old segment, which would block a network thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IndexLoad {
+    /// Each round starts like this.
     Forbidden,
     /// The round has stopped at this partition, and must go on with it on the blocking pool.
     Needed(TopicPartition),
+    /// The round runs on the blocking pool.
     Allowed,
 }
 
-/// A waiting fetch's claim to its turn.
+/// A waiting fetch's claim to its turn. While it exists, members that were served more recently yield.
 struct Queued<'a>(&'a ShareRequest);
 
 impl<'a> Queued<'a> {
@@ -98,37 +115,42 @@ pub(super) async fn read(
     if partitions.is_empty() || request.max_records <= 0 {
         return Responses::new();
     }
-    let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
-    let deadline = arrived + wait;
+    let deadline = arrived + max_wait(request.max_wait_ms);
     // A fetch gets its first batch whatever its size, unless it allows no bytes at all.
     if request.max_bytes <= 0 {
         sleep_until(deadline).await;
         return Responses::new();
     }
+
     start_loads(share, partitions);
     let mut watcher = share.fetch.replicas.watch_partitions();
     let mut counts = Counts::new();
     let mut queued = None;
+    // Set while this fetch yields. At that time it overtakes.
     let mut yield_until = None;
+
     loop {
-        // Members that share a quota would add up their throttle times, until no acknowledgement is in time.
-        if share.charge(0) > 0 {
+        // Over its quota, a fetch acquires nothing. Members that share a quota would otherwise add up their
+        // throttle times, until no acknowledgement is in time.
+        if share.throttle_time_ms() > 0 {
             return Responses::new();
         }
-        let (sender, moved) = oneshot::channel();
-        let is_open = share.shares.update(|leader, _| leader.park(&share.key, sender));
-        let (mut round, is_last) = (Round::new(share, request), !is_open || Instant::now() >= deadline);
+
+        // Registered before the round, so that a position that moves during it is not missed.
+        let (sender, position_moved) = oneshot::channel();
+        let is_session_open = share.shares.update(|leader, _| leader.park(&share.key, sender));
+
+        let mut round = Round::new(share, request);
+        let is_last = !is_session_open || Instant::now() >= deadline;
         round.overtake = is_last || yield_until.is_some_and(|until| Instant::now() >= until);
-        let min_bytes = round.min_bytes;
         let acquire = || {
-            let is_ready = is_last
-                || min_bytes <= 1
-                || round.has_bytes(partitions, min_bytes, &mut counts, &mut watcher);
+            let is_ready = is_last || round.has_min_bytes(partitions, &mut counts, &mut watcher);
             let responses = if is_ready { round.acquire_all(partitions) } else { Responses::new() };
             // A fetch that waits holds nothing of the budget.
             round.reservation.keep(0);
             responses
         };
+
         let mut responses = offload.run_reads(acquire).await;
         if let IndexLoad::Needed(first) = round.index_load {
             responses.extend(offload.run_large_reads(|| round.resume_at(first, partitions)).await);
@@ -136,17 +158,24 @@ pub(super) async fn read(
         if is_last || !responses.is_empty() {
             return responses;
         }
+
         queued.get_or_insert_with(|| Queued::new(share));
-        yield_until = round
-            .has_yielded
-            .then(|| yield_until.unwrap_or_else(|| deadline.min(Instant::now() + MAX_YIELD)));
-        let is_parked =
+        if !round.has_yielded {
+            yield_until = None;
+        } else if yield_until.is_none() {
+            yield_until = Some(deadline.min(Instant::now() + MAX_YIELD));
+        }
+
+        // `park` fails if the partition has changed since its read. The next round then only lets other tasks
+        // run.
+        let may_wait =
             !round.repeat && round.wait_at.iter().all(|(at, position)| watcher.park(*at, *position));
+        let at_once = if may_wait { None } else { Some(tokio::task::yield_now()) };
         tokio::select! {
-            Some(()) = OptionFuture::from((!is_parked).then(tokio::task::yield_now)) => {}
+            Some(()) = OptionFuture::from(at_once) => {}
             () = watcher.changed() => {}
-            // Another fetch of this session has replaced this one.
-            moved = moved => if moved.is_err() {
+            moved = position_moved => if moved.is_err() {
+                // Another fetch of this session has replaced this one.
                 return Responses::new();
             },
             () = sleep_until(yield_until.unwrap_or(deadline)) => {}
@@ -154,6 +183,8 @@ pub(super) async fn read(
     }
 }
 
+/// Starts loading the group's state from its coordinator, for each partition that has none here yet.
+///
 /// The first load decides where `latest` is. It must not wait until busier partitions or a quota let a fetch
 /// reach the partition, or the records written meanwhile would be skipped. A read reports the errors.
 fn start_loads(share: &ShareRequest, partitions: &[TopicPartition]) {
@@ -167,11 +198,21 @@ fn start_loads(share: &ShareRequest, partitions: &[TopicPartition]) {
     }
 }
 
+/// How much to read for so many records, given the size that the partition's records have had. It adds an
+/// eighth as a margin. Reading the full `max_bytes` would mostly read records that `max_records` then keeps
+/// out.
+fn read_size(records: usize, record_bytes: Option<usize>) -> usize {
+    let expected =
+        record_bytes.map_or(FIRST_READ_BYTES, |size| (size + 1 + size / 8).saturating_mul(records));
+    expected.max(MIN_READ_BYTES)
+}
+
 impl<'a> Round<'a> {
     fn new(share: &'a ShareRequest, request: &ShareFetchRequest) -> Round<'a> {
         let budget = &share.fetch.budget;
         let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(share.fetch.max_bytes);
         let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes);
+
         Round {
             share,
             limits: FetchLimits {
@@ -192,21 +233,32 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Whether the fetch need not wait for more bytes.
-    fn has_bytes(
+    /// Whether the fetch need not wait for more bytes. It acquires nothing, because locks would expire in the
+    /// wait.
+    fn has_min_bytes(
         &mut self,
         partitions: &[TopicPartition],
-        min_bytes: usize,
         counts: &mut Counts,
         watcher: &mut PartitionWatcher,
     ) -> bool {
-        let bytes = partitions.iter().try_fold(0, |sum, at| {
-            Some(sum + self.count_bytes(*at, counts, watcher)?).filter(|sum| *sum < min_bytes)
-        });
-        bytes.is_none()
+        // Any record is enough then, and the attempt to acquire shows whether there is one.
+        if self.min_bytes <= 1 {
+            return true;
+        }
+
+        let mut total = 0;
+        for at in partitions {
+            let Some(bytes) = self.count_bytes(*at, counts, watcher) else { return true };
+            total += bytes;
+            if total >= self.min_bytes {
+                return true;
+            }
+        }
+        false
     }
 
-    /// `None` ends the wait: the partition has an error, or more than one read returns.
+    /// The bytes after the group's position in a partition. `None` ends the wait: the partition has an error,
+    /// or more than fits into one read.
     fn count_bytes(
         &mut self,
         at: TopicPartition,
@@ -215,34 +267,46 @@ impl<'a> Round<'a> {
     ) -> Option<usize> {
         let Some((request, _)) = self.request(at).ok()? else { return Some(0) };
         let ConsumerFetch { position, limit, .. } = request.params;
+
+        // The count goes on from that of the last round, unless the position has moved.
         let (from, available) = counts.entry(at).or_insert((position, AvailableBytes::Uncounted));
-        if std::mem::replace(from, position) != position {
+        if *from != position {
+            *from = position;
             *available = AvailableBytes::Uncounted;
         }
-        match (self.share.fetch.replicas.inspect(&request, available, watcher), available.bytes()) {
+
+        let found = self.share.fetch.replicas.inspect(&request, available, watcher);
+        match (found, available.bytes()) {
             (Inspection::Idle(_), _) => Some(0),
-            (Inspection::Readable { .. }, Some(bytes)) => (bytes < limit.max_bytes).then_some(bytes),
+            (Inspection::Readable { .. }, Some(bytes)) if bytes < limit.max_bytes => Some(bytes),
+            (Inspection::Readable { .. }, Some(_)) => None,
+            // Only a read can tell.
             (Inspection::Readable { .. }, None) | (Inspection::Read(_), _) => {
                 let Some(Read { bytes, has_more, readable_end: end, .. }) = self.read(at).ok()? else {
-                    // An old segment is followed by more.
+                    // A segment whose indexes are not loaded is old, so more records follow it.
                     return if self.index_load == IndexLoad::Needed(at) { None } else { Some(0) };
                 };
                 *available = AvailableBytes::Counted { bytes, end };
-                (!has_more).then_some(bytes)
+                if has_more { None } else { Some(bytes) }
             }
         }
     }
 
+    /// Reads and acquires in each partition, until the fetch is full, the budget is used up, or indexes must
+    /// be loaded. Returns the partitions with records or an error.
     fn acquire_all(&mut self, partitions: &[TopicPartition]) -> Responses {
         let mut responses = Responses::new();
+        // Counting the bytes may have set it. The partitions before that one must still come first.
         if let IndexLoad::Needed(_) = self.index_load {
             self.index_load = IndexLoad::Forbidden;
         }
 
         for at in partitions {
-            if self.limits.max_records <= 0 || (self.limits.has_records && self.bytes_left == 0) {
+            let is_full = self.limits.max_records <= 0 || (self.limits.has_records && self.bytes_left == 0);
+            if is_full {
                 break;
             }
+
             let response = match self.read(*at) {
                 Ok(read) => read.and_then(|read| self.acquire(*at, &read)),
                 Err(code) => Some(PartitionResponse { error_code: code.code(), ..Default::default() }),
@@ -252,6 +316,7 @@ impl<'a> Round<'a> {
                 break;
             }
 
+            // The fetch wants more records, but the response budget has no space for them.
             if self.is_shortened && self.limits.has_records && self.limits.max_records > 0 {
                 self.share.fetch.diagnostics.metrics.shortened_fetches.one();
                 break;
@@ -269,7 +334,8 @@ impl<'a> Round<'a> {
         responses
     }
 
-    /// The next read of a partition, and the leadership in which it is valid.
+    /// The next read of a partition, and the epoch since which this broker has led it. `None` while the
+    /// group's state is being loaded, or too many of its records are in flight.
     fn request(&self, at: TopicPartition) -> Result<Option<(ReadRequest, LeaderEpoch)>, ErrorCode> {
         let ShareRequest { key, settings, shares, .. } = self.share;
         self.share.check(at)?;
@@ -278,11 +344,9 @@ impl<'a> Round<'a> {
             leader.read_position(now, SessionPartition { key, at }, leader_epoch, settings)
         })?;
         let Some((from, record_bytes)) = position else { return Ok(None) };
-        let records = self.limits.max_records as usize;
-        let expected =
-            record_bytes.map_or(FIRST_READ_BYTES, |size| (size + 1 + size / 8).saturating_mul(records));
+
         let limit = ReadLimit {
-            max_bytes: expected.max(MIN_READ_BYTES).min(self.bytes_left),
+            max_bytes: read_size(self.limits.max_records as usize, record_bytes).min(self.bytes_left),
             at_least_one: !self.limits.has_records,
         };
         let request = ReadRequest {
@@ -304,6 +368,7 @@ impl<'a> Round<'a> {
         Ok(Some((request, leader_epoch)))
     }
 
+    /// Reads at the group's position, within the budget. Returns `None` if there is nothing to acquire now.
     fn read(&mut self, at: TopicPartition) -> Result<Option<Read>, ErrorCode> {
         let ShareRequest { key, shares, fetch, .. } = self.share;
         self.is_shortened = false;
@@ -317,41 +382,48 @@ impl<'a> Round<'a> {
         let granted = self.reservation.reserve(allowed);
         request.params.limit.max_bytes = granted;
 
-        let from = request.params.position;
-        // If the replica has been a follower meanwhile, its log may have other records.
-        let check_leadership = || match shares.leader_since(at) {
-            Ok(since) if since == leader_epoch => Ok(()),
-            _ => Err(ErrorCode::NotLeaderOrFollower),
-        };
         let result = fetch.replicas.read(&request);
         let has_more = result.has_more();
         self.is_shortened = granted < allowed && has_more;
         if let Some(hosted) = fetch.replicas.get(at) {
             hosted.traffic.reads.one();
-            hosted.traffic.failed_reads.add((!matches!(result, ReadResult::Records { .. })).into());
+            if !matches!(result, ReadResult::Records { .. }) {
+                hosted.traffic.failed_reads.one();
+            }
         }
+
+        // If the replica has been a follower meanwhile, its log may have other records.
+        let check_leadership = || match shares.leader_since(at) {
+            Ok(since) if since == leader_epoch => Ok(()),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        };
         match result {
             ReadResult::Records { records, aborted, bounds, last_stable, .. } => {
                 check_leadership()?;
+                let from = request.params.position;
                 self.wait_at.push((at, from.max(bounds.high_watermark)));
-                let aborted: Vec<_> =
-                    aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
+
+                let aborted: Vec<_> = aborted
+                    .iter()
+                    .map(|transaction| {
+                        (transaction.producer, transaction.first_offset, transaction.last_offset)
+                    })
+                    .collect();
                 let bytes = records.iter().map(Bytes::len).sum();
                 let readable_end = LogOffsets::new(bounds, last_stable).readable_end(request.isolation);
                 let batches = LogBatch::split(records, &aborted);
-                Ok((!batches.is_empty()).then_some(Read {
-                    leader_epoch,
-                    from,
-                    batches,
-                    bytes,
-                    has_more,
-                    readable_end,
-                }))
+                if batches.is_empty() {
+                    return Ok(None);
+                }
+                Ok(Some(Read { leader_epoch, from, batches, bytes, has_more, readable_end }))
             }
+            // A member cannot reset the group's position, so the broker moves it into the log and reads
+            // again.
             ReadResult::OutOfRange => {
                 let hosted = fetch.replicas.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
                 let bounds = hosted.lock().replica.bounds().ok_or(ErrorCode::KafkaStorageError)?;
                 check_leadership()?;
+
                 shares.update(|leader, now| {
                     leader.fit_to_log(
                         now,
@@ -371,36 +443,50 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// Locks records of a read for this member, and charges them to its limits and its quota. Returns `None`
+    /// if it gets none.
     fn acquire(&mut self, at: TopicPartition, read: &Read) -> Option<PartitionResponse> {
         let ShareRequest { key, shares, fetch, .. } = self.share;
         // Another member may have used up the quota during the read.
-        if !self.limits.has_records && self.share.charge(0) > 0 {
+        if !self.limits.has_records && self.share.throttle_time_ms() > 0 {
             self.repeat = true;
             return None;
         }
+
         let target = SessionPartition { key, at };
         if !shares.update(|leader, _| leader.take_turn(target, self.overtake)) {
             self.has_yielded = true;
             return None;
         }
+
         let mut acquired = shares.update(|leader, now| {
             leader.acquire_records(now, target, read.leader_epoch, read.from, &read.batches, self.limits)
         });
         if acquired.count == 0 {
+            // The batches were markers or aborted, or another member was faster.
             self.repeat = true;
             return None;
         }
+
         let bytes: usize = acquired.batches.iter().map(Bytes::len).sum();
-        if read.bytes.saturating_sub(bytes) > bytes / 4 {
+        let unused_bytes = read.bytes.saturating_sub(bytes);
+        if unused_bytes > bytes / 4 {
             // Slices would keep the whole read in memory, which the budget does not count.
             acquired.batches.iter_mut().for_each(|batch| *batch = Bytes::copy_from_slice(batch));
         }
+
         self.reservation.keep(bytes);
         self.share.charge(bytes);
-        fetch.replicas.get(at).inspect(|hosted| hosted.traffic.bytes_out.add(bytes as u64));
+        if let Some(hosted) = fetch.replicas.get(at) {
+            hosted.traffic.bytes_out.add(bytes as u64);
+        }
+
+        // Records that have failed often are delivered without others, which would fail with them.
         self.limits.max_records =
             if acquired.is_isolated { 0 } else { self.limits.max_records - acquired.count };
-        (self.bytes_left, self.limits.has_records) = (self.bytes_left.saturating_sub(bytes), true);
+        self.limits.has_records = true;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+
         Some(PartitionResponse {
             // Locks hold while this epoch stays. Kafka names the leader only in errors.
             current_leader: LeaderIdAndEpoch {

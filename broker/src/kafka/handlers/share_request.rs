@@ -19,14 +19,27 @@ use crate::kafka::client::Client;
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
 use crate::kafka::quota::Throttler;
 
+/// The response for each partition. Its index is filled in last.
 pub(super) type Responses = BTreeMap<TopicPartition, PartitionResponse>;
+/// For each partition with acknowledgements: the receiver of their result, or why they were refused at once.
 pub(super) type Pending = Vec<(TopicPartition, Result<oneshot::Receiver<ErrorCode>, ErrorCode>)>;
+
+/// The fields by which a request names its share session. They are not validated yet.
+#[derive(Clone, Copy)]
+pub(super) struct SessionFields<'a> {
+    pub(super) group: Option<&'a str>,
+    pub(super) member: Option<&'a str>,
+    pub(super) epoch: i32,
+}
 
 /// A request that has entered its session.
 pub(super) struct ShareRequest {
     pub(super) key: SessionKey,
+    /// The group's settings when the request arrived.
     pub(super) settings: ShareSettings,
+    /// The sessions and record locks of the partitions that this broker leads.
     pub(super) shares: Arc<SharePartitionManager>,
+    /// The replicas, metadata and response budget, which ordinary fetches use too.
     pub(super) fetch: Arc<FetchHandler>,
     access: Option<Access>,
     throttler: Option<Arc<Throttler>>,
@@ -34,17 +47,20 @@ pub(super) struct ShareRequest {
 }
 
 impl ShareRequest {
+    /// Opens the member's session, or checks and advances its epoch.
     pub(super) fn enter(
-        (group, member): (Option<&str>, Option<&str>),
-        epoch: i32,
+        session: SessionFields<'_>,
         client: &mut Client,
         access: Option<&Access>,
-        (shares, fetch): (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
+        shares: &Arc<SharePartitionManager>,
+        fetch: &Arc<FetchHandler>,
     ) -> Result<ShareRequest, ErrorCode> {
+        // The client keeps this handle, and dropping it closes the connection's sessions.
         let connection = client.share_connection.get_or_insert_with(|| Arc::new(shares.connect()));
-        let key = SessionKey::new(group, member, connection.id)?;
-        shares.update(|leader, now| leader.enter(now, &key, epoch))?;
+        let key = SessionKey::new(session.group, session.member, connection.id)?;
+        shares.update(|leader, now| leader.enter(now, &key, session.epoch))?;
         client.activity.uses_group(key.group());
+
         Ok(ShareRequest {
             settings: shares.settings(key.group()),
             key,
@@ -58,15 +74,21 @@ impl ShareRequest {
 
     /// Charges records to `consumer_byte_rate`, and returns the `throttle_time_ms`.
     pub(super) fn charge(&self, bytes: usize) -> i32 {
-        self.throttler.as_ref().map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64))
+        self.throttler.as_ref().map_or(0, |throttler| throttler.charge(QuotaType::Fetch, bytes as f64))
+    }
+
+    /// For how long the client's `consumer_byte_rate` is used up, also by other clients that share it.
+    pub(super) fn throttle_time_ms(&self) -> i32 {
+        self.charge(0)
     }
 
     /// Checks that a partition exists and that the client may read it, with the latest ACLs.
     pub(super) fn check(&self, at: TopicPartition) -> Result<(), ErrorCode> {
-        let (image, topic) = (self.fetch.metadata.image(), TopicKey::Id(at.topic.0));
-        self.access
-            .iter()
-            .try_for_each(|access| access.in_image(&image).topic_by_key(Operation::Read, &topic))?;
+        let image = self.fetch.metadata.image();
+        let topic = TopicKey::Id(at.topic.0);
+        if let Some(access) = &self.access {
+            access.in_image(&image).topic_by_key(Operation::Read, &topic)?;
+        }
         ClusterView { image: &image, listener: &self.listener }.partition(&topic, at.partition.0).map(drop)
     }
 
@@ -79,22 +101,33 @@ impl ShareRequest {
     ) -> Pending {
         let mut seen = BTreeSet::new();
         let mut start = |at, batches| {
-            // Each repetition would visit all records in flight.
+            // A partition may appear only once, because each repetition would visit all its records in
+            // flight.
             if !seen.insert(at) {
                 return Err(ErrorCode::InvalidRequest);
             }
             self.check(at)?;
-            let (acknowledgements, (sender, receiver)) =
-                (Acknowledgements::new(batches, is_renew)?, oneshot::channel());
+            let acknowledgements = Acknowledgements::new(batches, is_renew)?;
+
+            let (sender, receiver) = oneshot::channel();
             let leader_epoch = self.shares.leader_since(at);
             let target = SessionPartition { key: &self.key, at };
-            self.shares.update(|it, now| {
-                it.acknowledge_records(now, target, leader_epoch, &self.settings, &acknowledgements, sender);
+            self.shares.update(|leader, now| {
+                leader.acknowledge_records(
+                    now,
+                    target,
+                    leader_epoch,
+                    &self.settings,
+                    &acknowledgements,
+                    sender,
+                );
             });
             Ok(receiver)
         };
+
         let partitions = partitions.filter(|(_, batches)| !batches.is_empty());
         let pending = partitions.map(|(at, batches)| (at, start(at, batches))).collect();
+
         if epoch == CLOSE_SESSION {
             self.shares.update(|leader, now| leader.close(now, &self.key));
         }
@@ -111,31 +144,46 @@ impl ShareRequest {
             // The error for a repeated partition must not be overwritten.
             let response = responses.entry(at).or_default();
             if code != ErrorCode::None {
-                (response.acknowledge_error_code, response.acknowledge_error_message) =
-                    (code.code(), message(code));
+                response.acknowledge_error_code = code.code();
+                response.acknowledge_error_message = message(code);
             }
         }
+
+        self.add_leader_hints(responses)
+    }
+
+    /// Names the leader of each partition that has moved, and returns those leaders' addresses.
+    fn add_leader_hints(&self, responses: &mut Responses) -> Vec<NodeEndpoint> {
         let image = self.fetch.metadata.image();
-        let (view, mut leaders) = (ClusterView { image: &image, listener: &self.listener }, BTreeSet::new());
+        let view = ClusterView { image: &image, listener: &self.listener };
+
+        let mut leaders = BTreeSet::new();
         for (at, response) in responses {
             let codes = [response.error_code, response.acknowledge_error_code];
-            if codes.contains(&ErrorCode::NotLeaderOrFollower.code()) && response.acquired_records.is_empty()
-            {
+            let has_moved = codes.contains(&ErrorCode::NotLeaderOrFollower.code());
+            // With records, `current_leader` already names the epoch in which they were locked.
+            if has_moved && response.acquired_records.is_empty() {
                 let leader = view.leader(*at);
                 let (leader_id, leader_epoch) = leader.map_or((-1, -1), |(id, epoch)| (id.0, epoch.0));
                 response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
                 leaders.extend(leader.map(|(id, _)| id));
             }
         }
+
         let endpoint = |id| {
             let (broker, at) = view.endpoint(id)?;
-            let (host, port) = (at.host.clone(), i32::from(at.port));
-            Some(NodeEndpoint { node_id: broker.id.0, host, port, rack: broker.rack.clone() })
+            Some(NodeEndpoint {
+                node_id: broker.id.0,
+                host: at.host.clone(),
+                port: i32::from(at.port),
+                rack: broker.rack.clone(),
+            })
         };
         leaders.into_iter().filter_map(endpoint).collect()
     }
 }
 
+/// Explains the error of an acknowledgement to the client.
 fn message(code: ErrorCode) -> Option<String> {
     let text = match code {
         ErrorCode::InvalidRecordState => {

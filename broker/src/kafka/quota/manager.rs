@@ -20,6 +20,7 @@ pub(crate) struct QuotaManager {
     pub(super) config: WindowConfig,
     /// `connections.max.idle.ms`, which also applies to a muted connection.
     pub(super) max_mute: Duration,
+    /// The recent usage of each quota. Clients that share a quota share its window.
     windows: Mutex<Windows>,
 }
 
@@ -38,6 +39,7 @@ impl QuotaManager {
         QuotaManager { clock, diagnostics, metadata, config, max_mute: settings.connection_idle, windows }
     }
 
+    /// Runs `charge` on the quota's window, under the lock of all windows.
     pub(super) fn with_window<T>(&self, quota: &Quota, charge: impl FnOnce(&mut Window) -> T) -> T {
         let mut windows = self.windows.lock();
         let result = charge(windows.get(quota, self.clock.mono()));

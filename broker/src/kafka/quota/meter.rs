@@ -1,4 +1,15 @@
 //! Measures a request of any API, and writes the throttle time into its response.
+//!
+//! Each quota is charged where its amount is known:
+//!
+//! | Quota | Charged |
+//! |---|---|
+//! | `producer_byte_rate` | Here, before the append |
+//! | `request_percentage` | Here, when the response is ready |
+//! | `consumer_byte_rate` | By the fetch handlers, which state the throttle time in their response |
+//! | `controller_mutation_rate` | By the controller, likewise |
+//!
+//! For all of them, it is here that the connection is muted.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -15,16 +26,21 @@ use crate::kafka::reply::{CloseReason, Reply};
 /// Runs `handle` for a request of `size` bytes from a client that has a quota.
 pub(in crate::kafka) fn metered(
     throttler: Arc<Throttler>,
-    (api, size): (ApiKey, usize),
+    api: ApiKey,
+    size: usize,
     offload: Offload,
     handle: impl FnOnce() -> Result<Begun, CloseReason>,
 ) -> Result<Begun, CloseReason> {
     let started = Instant::now();
     let begun = handle()?;
+
     let produce_ms =
         if api == ApiKey::Produce { throttler.charge(QuotaType::Produce, size as f64) } else { 0 };
     throttler.throttle(QuotaType::Produce, produce_ms);
+
     let reply = match begun {
+        // With no time to measure and no throttle time to state, it can still share an append with other
+        // requests.
         Begun::Produce(_) if produce_ms == 0 && throttler.quota(QuotaType::Request).is_none() => {
             return Ok(begun);
         }
@@ -32,9 +48,12 @@ pub(in crate::kafka) fn metered(
         Begun::Produce(appends) => Reply::Deferred(Box::pin(async move { appends.start(&offload) })),
         Begun::Reply(reply) => reply,
     };
-    Ok(Meter { throttler, api, busy: started.elapsed(), produce_ms }.follow(reply).into())
+
+    let meter = Meter { throttler, api, busy: started.elapsed(), produce_ms };
+    Ok(meter.follow(reply).into())
 }
 
+/// The measurement of one request.
 struct Meter {
     throttler: Arc<Throttler>,
     api: ApiKey,
@@ -45,6 +64,7 @@ struct Meter {
 }
 
 impl Meter {
+    /// Wraps a reply, so that its remaining work is timed and its response passes [`Meter::finish`].
     fn follow(mut self, reply: Reply) -> Reply {
         match reply {
             Reply::Now(frame) => Reply::Now(self.finish(frame)),
@@ -61,6 +81,7 @@ impl Meter {
         }
     }
 
+    /// Awaits `work`, and adds only the time inside its polls to `busy`.
     async fn time<F: Future + Unpin>(&mut self, mut work: F) -> F::Output {
         poll_fn(|context| {
             let started = Instant::now();
@@ -71,21 +92,26 @@ impl Meter {
         .await
     }
 
+    /// Charges the request's time, mutes the connection if a quota is exceeded, and states the longest
+    /// throttle time in the response.
     fn finish(self, mut frame: Frame) -> Frame {
         // Only the handler knows the size of a fetch, and only the controller knows the mutations.
-        let stated = frame.throttle_time_ms();
+        let stated_ms = frame.throttle_time_ms();
         let kind = match self.api {
             ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => {
                 QuotaType::ControllerMutation
             }
             _ => QuotaType::Fetch,
         };
-        self.throttler.throttle(kind, stated);
-        let for_time = self.throttler.charge(QuotaType::Request, self.busy.as_secs_f64() * 100.0);
-        self.throttler.throttle(QuotaType::Request, for_time);
-        let longest = for_time.max(self.produce_ms);
-        if longest > stated {
-            frame.set_throttle_time_ms(longest);
+        self.throttler.throttle(kind, stated_ms);
+
+        // `request_percentage` is in percent of one thread, so a busy second costs 100.
+        let request_ms = self.throttler.charge(QuotaType::Request, self.busy.as_secs_f64() * 100.0);
+        self.throttler.throttle(QuotaType::Request, request_ms);
+
+        let longest_ms = request_ms.max(self.produce_ms);
+        if longest_ms > stated_ms {
+            frame.set_throttle_time_ms(longest_ms);
         }
         frame
     }

@@ -1,4 +1,4 @@
-//! Holds the next request of a muted connection.
+//! Holds the next request of a muted connection: one that has exceeded a quota, and whose throttle time runs.
 
 use std::io;
 use std::pin::pin;
@@ -15,7 +15,8 @@ use crate::kafka::item_limit::MAX_DECODED_OVERHEAD;
 /// Waits until `request` may start.
 ///
 /// A write whose client disconnects meanwhile is dropped. That client has timed out and sends it again, so it
-/// would be stored a second time, behind newer records. With acks=0, a client disconnects without giving up.
+/// would be stored a second time, behind newer records. A write with acks=0 is kept: its client may
+/// disconnect right after sending, and never retries.
 pub(in crate::kafka) async fn hold(
     request: &Bytes,
     throttler: &Throttler,
@@ -32,12 +33,16 @@ pub(in crate::kafka) async fn hold(
         }
         result = &mut unmuted => result,
     };
+
+    // The listener reports this kind of error as `connections.max.idle.ms`.
     result.map_err(|error: MutedTooLong| io::Error::new(io::ErrorKind::TimedOut, error).into())
 }
 
 fn is_write_with_response(request: &Bytes) -> bool {
     RequestFrame::parse(request.clone()).is_ok_and(|frame| {
         frame.key == ApiKey::Produce
-            && frame.decode_within::<ProduceRequest>(MAX_DECODED_OVERHEAD).is_ok_and(|it| it.acks != 0)
+            && frame
+                .decode_within::<ProduceRequest>(MAX_DECODED_OVERHEAD)
+                .is_ok_and(|produce| produce.acks != 0)
     })
 }

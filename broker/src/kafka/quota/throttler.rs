@@ -1,4 +1,8 @@
 //! The quotas of one connection's client.
+//!
+//! They are looked up once, and again only when the cluster's quotas or the request's client id change. To
+//! *charge* is to count usage, which returns a throttle time if the quota is exceeded. To *mute* the
+//! connection is to keep it from starting requests for that time.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,10 +20,12 @@ use crate::kafka::cluster_view::TopicKey;
 #[derive(Debug)]
 pub(crate) struct Throttler {
     manager: Arc<QuotaManager>,
-    /// What the quotas were resolved from. Each request has its own client id.
+    /// The cluster's quotas when `quotas` was resolved. It is only compared by address, to notice a change.
     source: Weak<ClientQuotas>,
     user: String,
+    /// It is in each request's header, so it can change on a connection.
     client_id: String,
+    /// Indexed by [`QuotaType`].
     quotas: [Option<Quota>; QuotaType::ALL.len()],
     connection: Arc<ConnectionState>,
     activity: Activity,
@@ -28,8 +34,11 @@ pub(crate) struct Throttler {
 /// What a connection keeps when its throttler is replaced.
 #[derive(Debug, Default)]
 struct ConnectionState {
+    /// The throttle times that may still be running. They overlap, and do not add up.
     mutes: Mutex<Vec<Mute>>,
+    /// Its place in the queue of the connections whose fetch a shared quota has refused.
     ticket: Ticket,
+    /// See [`Throttler::next_partition`].
     next_partition: Mutex<Option<(TopicKey, i32)>>,
 }
 
@@ -51,26 +60,33 @@ fn millis(time: Duration) -> i32 {
 }
 
 impl Throttler {
-    /// Returns the throttler for a request. That is `previous`, unless the quotas or the client id have changed.
+    /// Returns the throttler for a request. That is `previous`, unless the quotas or the client id have
+    /// changed.
     pub(in crate::kafka) fn resolve(
         previous: Option<Arc<Throttler>>,
         manager: &Arc<QuotaManager>,
         configured: &Arc<ClientQuotas>,
-        (user, client_id): (&str, &str),
+        user: &str,
+        client_id: &str,
         activity: &Activity,
     ) -> Arc<Throttler> {
         match previous {
-            Some(it) if it.source.as_ptr() == Arc::as_ptr(configured) && it.client_id == client_id => it,
+            Some(previous) if previous.is_resolved_from(configured, client_id) => previous,
             _ => Arc::new(Throttler {
                 manager: Arc::clone(manager),
                 source: Arc::downgrade(configured),
                 user: user.to_owned(),
                 client_id: client_id.to_owned(),
                 quotas: QuotaType::ALL.map(|kind| configured.resolve(kind, user, client_id)),
-                connection: previous.map(|it| Arc::clone(&it.connection)).unwrap_or_default(),
+                connection: previous.map(|previous| Arc::clone(&previous.connection)).unwrap_or_default(),
                 activity: activity.clone(),
             }),
         }
+    }
+
+    /// The user needs no check, because that of a connection never changes after its handshakes.
+    fn is_resolved_from(&self, configured: &Arc<ClientQuotas>, client_id: &str) -> bool {
+        self.source.as_ptr() == Arc::as_ptr(configured) && self.client_id == client_id
     }
 
     pub(in crate::kafka) fn has_any_quota(&self) -> bool {
@@ -81,7 +97,8 @@ impl Throttler {
         self.quotas[kind as usize].as_ref()
     }
 
-    /// The size that a fetch should be limited to. A larger one waits longer than the burst.
+    /// The size that a fetch should be limited to: all that an idle client may read at once. That is ten
+    /// seconds of `consumer_byte_rate` with the default window.
     pub(crate) fn max_fetch_bytes(&self) -> i32 {
         let burst = self.manager.config.burst().as_secs_f64();
         self.quota(QuotaType::Fetch).map_or(i32::MAX, |quota| (quota.value.0 * burst) as i32)
@@ -100,27 +117,33 @@ impl Throttler {
     pub(crate) fn try_charge_fetch(&self, bytes: usize) -> Result<(), i32> {
         let Some(quota) = self.quota(QuotaType::Fetch) else { return Ok(()) };
         self.manager
-            .with_window(quota, |it| it.try_charge(bytes as f64, &self.connection.ticket))
+            .with_window(quota, |window| window.try_charge(bytes as f64, &self.connection.ticket))
             .map_err(millis)
     }
 
-    /// Charges for work that is done, and returns the `throttle_time_ms`. A handler that charges fetched bytes
-    /// states it in its response, which mutes the connection.
+    /// Charges for work that is done, and returns the `throttle_time_ms`. A handler that charges fetched
+    /// bytes states it in its response, which mutes the connection.
     pub(crate) fn charge(&self, kind: QuotaType, amount: f64) -> i32 {
         let Some(quota) = self.quota(kind) else { return 0 };
-        let time = self.manager.with_window(quota, |it| it.charge(amount));
-        // Limited, so that a pause of the broker cannot stall a client.
+        let time = self.manager.with_window(quota, |window| window.charge(amount));
+        // A pause of the broker counts as request time. The limit keeps that from stalling the client for
+        // long.
         millis(if kind == QuotaType::Request { time.min(self.manager.config.sample_length) } else { time })
     }
 
-    /// Mutes the connection, and records why.
+    /// Mutes the connection, and records why. Does nothing without a throttle time or such a quota.
     pub(super) fn throttle(&self, kind: QuotaType, throttle_time_ms: i32) {
         let time = Duration::from_millis(u64::try_from(throttle_time_ms).unwrap_or(0));
-        let Some(quota) = self.quota(kind).filter(|_| !time.is_zero()) else { return };
+        let Some(quota) = self.quota(kind) else { return };
+        if time.is_zero() {
+            return;
+        }
+
         let since = self.manager.clock.mono();
         let mute =
             Mute { quota: quota.clone(), client_id: self.client_id.clone(), since, until: since.after(time) };
         self.connection.mutes.lock().push(mute);
+
         self.manager.diagnostics.metrics.quotas.throttled(kind, time);
         self.activity.throttled(quota, time, since.after(time.min(self.manager.max_mute)));
     }
@@ -131,13 +154,19 @@ impl Throttler {
     }
 
     /// Waits until each throttle time has passed, or its quota has changed.
+    ///
+    /// # Errors
+    /// The connection has been muted for `connections.max.idle.ms`, and must close.
     pub(super) async fn unmuted(&self) -> Result<(), MutedTooLong> {
         let QuotaManager { clock, metadata, max_mute, .. } = &*self.manager;
         loop {
+            // Created before the check, so that a change right after it is not missed.
             let changed = metadata.client_quotas_changed();
             let Some((since, until)) = self.longest_mute() else { return Ok(()) };
-            let limit = since.after(*max_mute);
-            if timeout_at(clock.instant(until.min(limit)), changed).await.is_err() && until > limit {
+
+            let idle_deadline = since.after(*max_mute);
+            let has_timed_out = timeout_at(clock.instant(until.min(idle_deadline)), changed).await.is_err();
+            if has_timed_out && until > idle_deadline {
                 return Err(MutedTooLong(*max_mute));
             }
         }
@@ -150,6 +179,7 @@ impl Throttler {
             if *until <= self.manager.clock.mono() {
                 return false;
             }
+
             let current =
                 self.manager.metadata.load().client_quotas().resolve(quota.kind, &self.user, client_id);
             let applies = current.as_ref() == Some(quota);
@@ -158,6 +188,7 @@ impl Throttler {
             }
             applies
         });
-        mutes.iter().max_by_key(|it| it.until).map(|it| (it.since, it.until))
+
+        mutes.iter().max_by_key(|mute| mute.until).map(|mute| (mute.since, mute.until))
     }
 }

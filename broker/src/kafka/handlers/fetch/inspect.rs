@@ -1,39 +1,50 @@
 //! Finds out what a fetch could return, without reading records.
+//!
+//! To *inspect* a partition is to let its replica check the fetch, count the bytes after the fetch offset,
+//! and watch it for changes. A fetch that waits for `min_bytes` may be woken by every write, and reading each
+//! time would read the same records again and again.
+//!
+//! One sum decides when the wait ends. Whatever must end it at once, such as an error, counts as [`ENOUGH`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use minikafka_metadata::Image;
 use minikafka_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
-use minikafka_replication::{AvailableBytes, NotServed};
+use minikafka_replication::{AvailableBytes, NotServed, ReadLimit};
 use minikafka_storage::ReadStop;
 use minikafka_wire::fetch::PartitionResponse;
 
 use super::request::{Fetch, authorize};
 use super::response::{Responses, failed};
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
-use crate::kafka::fetch_sessions::RequestedPartition;
+use crate::kafka::fetch_sessions::{RequestedPartition, SentOffsets};
 use crate::kafka::watched_partitions::WatchedPartitions;
 use crate::replica_manager::{Inspection, LogOffsets, ReadRequest, ReadResult};
 
-/// As a partition's part of `min_bytes`: no request can wait for more.
+/// The largest possible `min_bytes`. A partition that counts this much ends any wait.
 pub(super) const ENOUGH: u64 = i32::MAX as u64;
 
 /// The partitions of one request, in its order.
 pub(super) struct Partitions {
+    /// Tells which partitions have changed, also since the connection's previous request.
     pub(super) watched: WatchedPartitions,
+    /// Change them only through [`Partitions::set`].
     pub(super) states: Vec<State>,
     /// The sum of [`State::bytes`].
     bytes: u64,
-    /// The metadata by which the topics were resolved and authorized.
+    /// The metadata by which the topics were resolved and authorized. It is only compared by address.
     image: Weak<Image>,
 }
 
+/// What the last inspection of a partition has found.
 pub(super) enum State {
     Uninspected,
     /// The partition does not exist, or the client may not read it.
     Unresolved(ErrorCode),
+    /// There is nothing to read at the fetch offset.
     Idle(LogOffsets),
+    /// There may be records to read.
     Readable(Box<Readable>),
     /// The error at the end of a log that has lost its tail. It can last, and most clients retry it without a
     /// pause, so the fetch waits as if it had found nothing.
@@ -45,16 +56,19 @@ pub(super) enum State {
 #[derive(Clone)]
 pub(super) struct Readable {
     pub(super) at: TopicPartition,
+    /// How far the log has been counted, so that the next inspection adds only what is new.
     pub(super) available: AvailableBytes,
     /// What it counts towards `min_bytes`.
     pub(super) bytes: u64,
     /// The size of its records, if reading them should not wait for the disk.
     pub(super) recent_size: Option<usize>,
-    /// What a slow disk has returned so far. Other partitions may push it out before it could be looked up again.
+    /// A partition with a slow disk is read in the background, and this is what that has returned so far. It
+    /// is kept here, because the reads of other partitions may evict it from the replica manager.
     pub(super) read_in_background: Option<ReadResult>,
 }
 
 impl State {
+    /// What the partition counts towards `min_bytes`.
     fn bytes(&self) -> u64 {
         match self {
             State::Uninspected | State::Idle(_) | State::EndUnknown(_) => 0,
@@ -67,9 +81,11 @@ impl State {
 /// What the result of a read counts towards `min_bytes`.
 pub(super) fn counted_bytes(result: &ReadResult, wanted: &RequestedPartition) -> u64 {
     let ReadResult::Records { records, stop, .. } = result else { return ENOUGH };
-    let bytes = records.iter().map(|it| it.len() as u64).sum();
+    let bytes = records.iter().map(|chunk| chunk.len() as u64).sum();
+
     match stop {
         ReadStop::End => bytes,
+        // A read does not continue into the next segment, so waiting would add nothing.
         ReadStop::OlderSegment => ENOUGH,
         // Kafka fills the limit with a part of the next batch.
         ReadStop::SizeLimit => u64::try_from(wanted.params.partition_max_bytes).unwrap_or(0).max(bytes),
@@ -79,12 +95,21 @@ pub(super) fn counted_bytes(result: &ReadResult, wanted: &RequestedPartition) ->
     }
 }
 
+/// Whether the partition's session has sent these offsets already.
+fn was_sent(wanted: &RequestedPartition, offsets: LogOffsets) -> bool {
+    let current = SentOffsets { high_watermark: offsets.high_watermark.0, log_start: offsets.log_start.0 };
+    wanted.sent_offsets == Some(current)
+}
+
 impl Partitions {
+    /// Inspects every partition of a new request.
     pub(super) fn inspect(fetch: &Fetch, watched: WatchedPartitions) -> Partitions {
         let states = fetch.context.wanted().iter().map(|_| State::Uninspected).collect();
         let mut partitions = Partitions { watched, states, bytes: 0, image: Weak::new() };
+        // No metadata equals an empty `image`, so every partition counts as changed.
         partitions.inspect_changed(fetch);
-        fetch.count_reads(partitions.states.iter().map(|it| !matches!(it, State::Unresolved(_))));
+
+        fetch.count_reads(partitions.states.iter().map(|state| !matches!(state, State::Unresolved(_))));
         partitions
     }
 
@@ -97,7 +122,8 @@ impl Partitions {
         self.states[index] = state;
     }
 
-    /// After a change of the metadata that is every partition, because an ACL or a topic may be gone.
+    /// Inspects the partitions that have changed. With new metadata it inspects all, because an ACL or a
+    /// topic may be gone.
     pub(super) fn inspect_changed(&mut self, fetch: &Fetch) {
         let changed = self.watched.take_changed();
         let image = fetch.handler.metadata.image();
@@ -114,12 +140,15 @@ impl Partitions {
         let access = fetch.access.as_ref().map(|access| access.in_image(image));
         let resolve =
             |key| authorize(access.as_ref(), fetch.follower, key).and_then(|()| Ok(view.topic(key)?.id));
-        // Most partitions follow another of their topic.
+
+        // Most partitions follow another of their topic, which is then not resolved again.
         let mut last_topic: Option<(&TopicKey, Result<TopicId, ErrorCode>)> = None;
         for index in indexes {
             let key = &fetch.context.wanted()[index].topic;
             last_topic.take_if(|(last, _)| *last != key);
-            let state = match last_topic.get_or_insert_with(|| (key, resolve(key))).1 {
+            let (_, resolved) = *last_topic.get_or_insert_with(|| (key, resolve(key)));
+
+            let state = match resolved {
                 Ok(topic) => self.inspect_partition(fetch, &view, topic, index),
                 Err(code) => State::Unresolved(code),
             };
@@ -127,6 +156,8 @@ impl Partitions {
         }
     }
 
+    /// Inspects a partition of a topic that the client may read. No bytes are counted if the consumer is
+    /// redirected to its rack, or the partition is known to be idle.
     fn inspect_partition(
         &mut self,
         fetch: &Fetch,
@@ -136,10 +167,13 @@ impl Partitions {
     ) -> State {
         let wanted = &fetch.context.wanted()[index];
         let at = TopicPartition { topic, partition: PartitionIndex(wanted.params.partition) };
-        let request = fetch.read_request(at, wanted, usize::MAX, true);
+        let unlimited = ReadLimit { max_bytes: usize::MAX, at_least_one: true };
+        let request = fetch.read_request(at, wanted, unlimited);
+
         if let Some(preferred) = fetch.preferred_replica(view, &request) {
             // An empty read validates the consumer's epoch and position.
-            let result = fetch.handler.replicas.read(&fetch.read_request(at, wanted, 0, false));
+            let no_records = ReadLimit { max_bytes: 0, at_least_one: false };
+            let result = fetch.handler.replicas.read(&fetch.read_request(at, wanted, no_records));
             let preferred_read_replica =
                 if matches!(result, ReadResult::Records { .. }) { preferred.0 } else { -1 };
             return State::Final(Box::new(PartitionResponse {
@@ -147,17 +181,21 @@ impl Partitions {
                 ..fetch.partition_response(at, result)
             }));
         }
+
+        // A replica id must be checked against the assignment each time.
         if fetch.follower.is_none()
             && let Some(offsets) = self.watched.still_idle(index, &request)
         {
             return State::Idle(offsets);
         }
+
         match view.partition(&wanted.topic, wanted.params.partition) {
             Ok(_) => self.inspect_replica(fetch, view.image, &request, index),
             Err(code) => State::Unresolved(code),
         }
     }
 
+    /// Lets the replica check the fetch and count its bytes, and turns the result into the partition's state.
     fn inspect_replica(
         &mut self,
         fetch: &Fetch,
@@ -167,6 +205,8 @@ impl Partitions {
     ) -> State {
         let wanted = &fetch.context.wanted()[index];
         let at = request.at;
+
+        // The count goes on from where the last inspection has left it.
         let mut available = match &self.states[index] {
             State::Idle(_) => AvailableBytes::Counted { bytes: 0, end: Offset(wanted.params.fetch_offset) },
             State::Readable(readable) => readable.available,
@@ -175,33 +215,43 @@ impl Partitions {
             }
         };
         let mut found = self.watched.inspect(index, request, &mut available);
+
+        // A new epoch under the same leader does not fail a fetch that was already waiting.
         if fetch.has_waited
             && let Inspection::Read(result) = &found
             && let Some(request) = fetch.in_later_epoch(*request, result)
         {
             found = self.watched.inspect(index, &request, &mut available);
         }
-        if !matches!(found, Inspection::Read(ReadResult::Refused(_) | ReadResult::NotHosted))
-            && let Err(refusal) = fetch.check_follower(image, request)
-        {
+
+        // The replica's own refusal takes precedence over that of a wrong replica id.
+        let is_refused = matches!(found, Inspection::Read(ReadResult::Refused(_) | ReadResult::NotHosted));
+        if !is_refused && let Err(refusal) = fetch.check_follower(image, request) {
             found = Inspection::Read(ReadResult::Refused(refusal));
         }
-        let readable = |bytes, recent_size, read_in_background| {
-            State::Readable(Box::new(Readable { at, available, bytes, recent_size, read_in_background }))
-        };
+
+        let has_negative_limit = fetch.request.max_bytes.min(wanted.params.partition_max_bytes) < 0;
         match found {
             Inspection::Idle(offsets) => State::Idle(offsets),
-            Inspection::Readable { .. }
-                if fetch.request.max_bytes.min(wanted.params.partition_max_bytes) < 0 =>
-            {
+            Inspection::Readable { .. } if has_negative_limit => {
                 State::Final(Box::new(failed(ErrorCode::UnknownServerError)))
             }
-            Inspection::Readable { recent_size } => {
-                readable(available.bytes().map_or(ENOUGH, |it| it as u64), recent_size, None)
-            }
-            Inspection::Read(result @ ReadResult::Records { .. }) => {
-                readable(counted_bytes(&result, wanted), Some(0), Some(result))
-            }
+            Inspection::Readable { recent_size } => State::Readable(Box::new(Readable {
+                at,
+                available,
+                // If only a read can tell the size, the fetch reads now.
+                bytes: available.bytes().map_or(ENOUGH, |bytes| bytes as u64),
+                recent_size,
+                read_in_background: None,
+            })),
+            Inspection::Read(result @ ReadResult::Records { .. }) => State::Readable(Box::new(Readable {
+                at,
+                available,
+                bytes: counted_bytes(&result, wanted),
+                // The records are in memory already.
+                recent_size: Some(0),
+                read_in_background: Some(result),
+            })),
             Inspection::Read(result @ ReadResult::Refused(NotServed::Offline))
                 if fetch.handler.replicas.has_lost_tail(at) =>
             {
@@ -211,20 +261,23 @@ impl Partitions {
         }
     }
 
-    /// `reads` has the response of each readable partition. Idle ones that a session knows are left out.
+    /// Returns the responses in the request's order. `reads` has those of the readable partitions, by index.
+    /// An idle partition is left out if its session has sent the same offsets before.
     pub(super) fn into_responses(
         self,
         fetch: &Fetch,
         mut reads: BTreeMap<usize, PartitionResponse>,
     ) -> (Responses<'_>, WatchedPartitions) {
+        debug_assert_eq!(
+            self.bytes,
+            self.states.iter().map(State::bytes).sum::<u64>(),
+            "the bytes of a fetch are the sum of its partitions'"
+        );
+
         let mut responses = Vec::with_capacity(self.states.len());
         for (index, (wanted, state)) in fetch.context.wanted().iter().zip(self.states).enumerate() {
             let mut response = match state {
-                State::Idle(offsets)
-                    if wanted.sent_offsets == Some((offsets.high_watermark.0, offsets.log_start.0)) =>
-                {
-                    continue;
-                }
+                State::Idle(offsets) if was_sent(wanted, offsets) => continue,
                 State::Idle(offsets) => fetch.without_records(offsets),
                 State::Readable(_) => reads.remove(&index).expect("every readable partition was read"),
                 State::Unresolved(code) => {
@@ -236,6 +289,8 @@ impl Partitions {
             response.partition_index = wanted.params.partition;
             responses.push((wanted, response));
         }
+
+        debug_assert!(reads.is_empty(), "all that was read goes into the response");
         (responses, self.watched)
     }
 }

@@ -1,7 +1,15 @@
 //! Fetch: serves records to consumers, with or without a session, and waits if too few bytes are available.
 //!
-//! A request first inspects its partitions, which reads no records. While it waits, it inspects only those that
-//! change. It then reads once.
+//! 1. [`handle`] merges the request with its session (`fetch_sessions.rs`), and settles its size limits.
+//! 2. `inspect.rs` *inspects* each partition: it checks the fetch and counts the available bytes, without
+//!    reading records. Quiet partitions are skipped (`watched_partitions.rs`).
+//! 3. Below `min_bytes`, [`serve`] waits, and inspects again only the partitions that change.
+//! 4. `read.rs` reads the records, within the broker's budget for unsent responses (`response_budget.rs`). If
+//!    that keeps records out, the response is *shortened*.
+//! 5. `response.rs` applies the client's quota, and leaves out what the session has sent already.
+//!
+//! Followers replicate over gRPC. A Fetch with a replica id is served too, but counts as no follower's
+//! progress.
 
 mod inspect;
 mod read;
@@ -21,17 +29,19 @@ use crate::kafka::client::Client;
 use crate::kafka::cluster_view::ClusterView;
 use crate::kafka::fetch_sessions::{Context, RequestedPartition};
 use crate::kafka::offload::Offload;
+use crate::kafka::quota::Throttler;
 use crate::kafka::reply::{CloseReason, Reply, Responder};
 use crate::kafka::watched_partitions::{WatchedByConnection, WatchedPartitions};
 use inspect::Partitions;
-pub(crate) use request::FetchHandler;
-use request::{Fetch, authorize};
+use read::Reads;
+use request::{Fetch, READ_UNCOMMITTED, authorize};
+pub(crate) use request::{FetchHandler, READ_COMMITTED};
 use response::failed_request;
 
 /// First version that has the replica id in `ReplicaState` (KIP-903).
 const REPLICA_STATE: i16 = 15;
 /// Upper limit on `max_wait_ms`.
-pub(super) const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 /// Added to `max_wait_ms`, which a client has rounded down from its own deadline.
 const WAIT_ROUNDING: Duration = Duration::from_millis(1);
 
@@ -43,46 +53,40 @@ pub(crate) fn handle(
     access: Option<&Access>,
     handler: &Arc<FetchHandler>,
 ) -> Result<Reply, CloseReason> {
-    let listener = &client.listener;
-    let refused = |code: ErrorCode| {
-        responder.now(&FetchResponse { error_code: code.code(), ..FetchResponse::default() })
-    };
     let mut context = handler.sessions.enter(handler.clock.mono(), responder.version, &request);
     if let Context::Refused(code) = context {
-        return refused(code);
+        return responder.now(&FetchResponse { error_code: code.code(), ..FetchResponse::default() });
     }
-    let replica = match responder.version {
-        ..REPLICA_STATE => request.replica_id,
-        _ => request.replica_state.replica_id,
-    };
-    let follower = (replica >= 0).then_some(BrokerId(replica));
+
+    // The isolation level is validated only if a requested partition exists, and the client may read it.
+    let follower = follower_id(&request, responder.version);
     let image = handler.metadata.image();
-    let view = ClusterView { image: &image, listener };
-    // The isolation level is validated only if a requested partition exists.
-    let readable = |it: &RequestedPartition| {
-        authorize(access, follower, &it.topic).is_ok()
-            && view.partition(&it.topic, it.params.partition).is_ok()
+    let view = ClusterView { image: &image, listener: &client.listener };
+    let is_readable = |wanted: &RequestedPartition| {
+        authorize(access, follower, &wanted.topic).is_ok()
+            && view.partition(&wanted.topic, wanted.params.partition).is_ok()
     };
-    if !matches!(request.isolation_level, 0 | 1) && context.wanted().iter().any(readable) {
+    let is_known_level = matches!(request.isolation_level, READ_UNCOMMITTED | READ_COMMITTED);
+    if !is_known_level && context.wanted().iter().any(is_readable) {
         return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
+
+    // A nearby librdkafka is faster with smaller responses, unless its other limits need a large one.
     request.max_bytes = client.link.max_bytes(request.max_bytes, || {
         let partition_limits = context.wanted().iter().map(|wanted| wanted.params.partition_max_bytes);
         request.min_bytes.saturating_add(partition_limits.max().unwrap_or(0))
     });
-    let throttler = client.throttler.clone().filter(|it| it.quota(QuotaType::Fetch).is_some());
+
+    let throttler = client.throttler.clone().filter(|throttler| throttler.quota(QuotaType::Fetch).is_some());
     if let Some(throttler) = &throttler {
-        if let Some((topic, partition)) = &*throttler.next_partition().lock() {
-            context.start_at(topic, *partition);
-        }
-        let limit = throttler.max_fetch_bytes();
-        (request.min_bytes, request.max_bytes) = (request.min_bytes.min(limit), request.max_bytes.min(limit));
+        fit_to_quota(&mut request, &mut context, throttler);
     }
+
     let fetch = Fetch {
         follower,
         has_waited: false,
         responder,
-        listener: Arc::clone(listener),
+        listener: Arc::clone(&client.listener),
         handler: Arc::clone(handler),
         request,
         context,
@@ -90,13 +94,38 @@ pub(crate) fn handle(
         throttler,
         read_order: Arc::clone(&client.read_order),
     };
-    let wait = Duration::from_millis(u64::try_from(fetch.request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
-    let deadline = (!wait.is_zero() && !fetch.context.wanted().is_empty())
-        .then(|| Instant::now() + wait + WAIT_ROUNDING);
+
+    let wait = max_wait(fetch.request.max_wait_ms);
+    let may_wait = !wait.is_zero() && !fetch.context.wanted().is_empty();
+    let deadline = if may_wait { Some(Instant::now() + wait + WAIT_ROUNDING) } else { None };
     responder.when_ready(serve(fetch, deadline, Arc::clone(&client.watched), client.offload.clone()))
 }
 
-/// Without a deadline, it responds with whatever there is.
+/// How long a request with this `max_wait_ms` may wait. A negative value counts as 0.
+pub(super) fn max_wait(max_wait_ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0)).min(MAX_WAIT)
+}
+
+/// The broker for which the request claims to fetch. A consumer sends a negative replica id.
+fn follower_id(request: &FetchRequest, version: i16) -> Option<BrokerId> {
+    let id = if version < REPLICA_STATE { request.replica_id } else { request.replica_state.replica_id };
+    if id >= 0 { Some(BrokerId(id)) } else { None }
+}
+
+/// Limits a fetch to what its quota allows at once. Then not all partitions may fit, so it starts with the
+/// first one that the last response left out.
+fn fit_to_quota(request: &mut FetchRequest, context: &mut Context, throttler: &Throttler) {
+    if let Some((topic, partition)) = &*throttler.next_partition().lock() {
+        context.start_at(topic, *partition);
+    }
+
+    let limit = throttler.max_fetch_bytes();
+    request.min_bytes = request.min_bytes.min(limit);
+    request.max_bytes = request.max_bytes.min(limit);
+}
+
+/// Waits until enough bytes are available, and reads them. `deadline` becomes `None` when it has passed.
+/// Without one, the response has whatever there is.
 async fn serve(
     mut fetch: Fetch,
     mut deadline: Option<Instant>,
@@ -105,37 +134,56 @@ async fn serve(
 ) -> FetchResponse {
     let watched = WatchedPartitions::take(&kept, &fetch.handler.replicas, fetch.context.wanted().len());
     let mut partitions = Partitions::inspect(&fetch, watched);
+
     loop {
         let min_bytes = fetch.awaited_bytes();
         if deadline.is_none() || partitions.has_enough(min_bytes) {
             let reads = partitions.read(&fetch, &offload).await;
-            // The read corrects the counts.
+            // The read has corrected the counts. If it found too little after all, it is dropped and the wait
+            // goes on. A shortened response is as large as it may be.
             if deadline.is_none() || reads.is_shortened || partitions.has_enough(min_bytes) {
-                let (responses, watched) = partitions.into_responses(&fetch, reads.responses);
-                let _overlapping = kept.lock().replace(watched);
-                if let Some(throttled) = fetch.throttled(&responses) {
-                    return throttled;
-                }
-                if reads.is_shortened {
-                    fetch.handler.diagnostics.metrics.shortened_fetches.one();
-                }
-                // An order that stood still could keep a partition from ever being first, as a large batch must be.
-                if reads.is_shortened || reads.is_reordered {
-                    fetch.record_turns(&reads.served);
-                }
-                return fetch.finish(responses);
+                return respond(&fetch, partitions, reads, &kept);
             }
         }
+
         if let Some(at) = deadline {
             let watcher = &partitions.watched.watcher;
             watcher.set_waiting(true);
+            // `timeout_at` prefers a wake-up to its deadline, so busy partitions could prolong the wait.
             if timeout_at(at, watcher.woken()).await.is_err() || Instant::now() >= at {
                 fetch.handler.diagnostics.metrics.consumer_fetch_expires.one();
                 deadline = None;
             }
             watcher.set_waiting(false);
         }
+
         fetch.has_waited = true;
         partitions.inspect_changed(&fetch);
     }
+}
+
+/// Builds the response from the last read, and leaves the watched partitions to the connection's next fetch.
+fn respond(
+    fetch: &Fetch,
+    partitions: Partitions,
+    reads: Reads<'_>,
+    kept: &WatchedByConnection,
+) -> FetchResponse {
+    let (responses, watched) = partitions.into_responses(fetch, reads.responses);
+    // An overlapping request may have left its own. They are dropped after the lock is released.
+    let _overlapping = kept.lock().replace(watched);
+
+    if let Some(throttled) = fetch.throttled(&responses) {
+        return throttled;
+    }
+
+    if reads.is_shortened {
+        fetch.handler.diagnostics.metrics.shortened_fetches.one();
+    }
+    // The connection's read order must move on whenever it was used, even if nothing was shortened. A batch
+    // above the size limits is returned only if its partition is read first.
+    if reads.is_shortened || reads.is_reordered {
+        fetch.record_turns(&reads.served);
+    }
+    fetch.finish(responses)
 }

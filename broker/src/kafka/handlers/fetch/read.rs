@@ -1,10 +1,13 @@
-//! Reads the partitions that have records. Only a small read near the log end stays on the network thread, where
-//! it would delay the writes of other connections.
+//! Reads the partitions that have records. Only a small read near the log end stays on the network thread.
+//! Any other would delay the writes of that thread's other connections.
+//!
+//! Besides the request's own limits, a response has only its *share* of the broker's budget for unsent
+//! responses. If that may not be enough, the connection's partitions take turns at being read first.
 
 use std::collections::BTreeMap;
 
 use minikafka_model::TopicPartition;
-use minikafka_replication::AvailableBytes;
+use minikafka_replication::{AvailableBytes, ReadLimit};
 use minikafka_wire::fetch::PartitionResponse;
 
 use super::inspect::{Partitions, Readable, State, counted_bytes};
@@ -26,10 +29,12 @@ pub(super) struct Reads<'a> {
     pub(super) is_reordered: bool,
     /// The partitions that had their turn. One that only got what the others had left over did not.
     pub(super) served: Vec<TopicPartition>,
+    /// Counts the records against the budget until it is dropped.
     reservation: Reservation<'a>,
 }
 
 impl Partitions {
+    /// Reads every readable partition, on the blocking pool unless all reads together are small and recent.
     pub(super) async fn read<'a>(&mut self, fetch: &'a Fetch, offload: &Offload) -> Reads<'a> {
         let readable =
             Vec::from_iter(self.states.iter().enumerate().filter_map(|(index, state)| match state {
@@ -40,7 +45,9 @@ impl Partitions {
                 | State::EndUnknown(_)
                 | State::Final(_) => None,
             }));
-        let recent_size: Option<usize> = readable.iter().map(|(_, it)| it.recent_size).sum();
+
+        // The sum is `None` if any partition may have to wait for the disk.
+        let recent_size: Option<usize> = readable.iter().map(|(_, partition)| partition.recent_size).sum();
         if recent_size.is_some_and(|size| size <= MAX_INLINE_BYTES) {
             return self.read_each(fetch, readable);
         }
@@ -53,7 +60,7 @@ impl Partitions {
         let max_bytes = usize::try_from(fetch.request.max_bytes).unwrap_or(0).min(fetch.handler.max_bytes);
         let is_reordered = budget.share(fetch.min_bytes()) < max_bytes;
         if is_reordered {
-            fetch.read_order.lock().sort(&mut readable, |(_, it)| it.at);
+            fetch.read_order.lock().sort(&mut readable, |(_, partition)| partition.at);
         }
 
         let mut reads = Reads {
@@ -65,10 +72,13 @@ impl Partitions {
         };
         let mut bytes = 0;
         let mut is_share_used_up = false;
+
         for (index, readable) in readable {
             let is_first = bytes == 0;
-            let left = max_bytes.saturating_sub(bytes);
-            let mut request = fetch.read_request(readable.at, &fetch.context.wanted()[index], left, is_first);
+            let left = ReadLimit { max_bytes: max_bytes.saturating_sub(bytes), at_least_one: is_first };
+            let mut request = fetch.read_request(readable.at, &fetch.context.wanted()[index], left);
+
+            // A partition that is granted nothing is still read, because its response needs the offsets.
             let allowed = request.params.limit.max_bytes;
             let granted = if is_share_used_up { 0 } else { reads.reservation.reserve(allowed) };
             request.params.limit.max_bytes = granted;
@@ -84,13 +94,15 @@ impl Partitions {
             reads.is_shortened |= is_shortened;
             // Looking for a smaller batch in each of the other partitions would cost more than it adds.
             is_share_used_up |= is_shortened && size == 0 && !is_first;
-            if size > 0 && (is_first || !is_shortened) {
+            let had_turn = size > 0 && (is_first || !is_shortened);
+            if had_turn {
                 reads.served.push(request.at);
             }
         }
         reads
     }
 
+    /// Reads one partition, and replaces its estimated bytes by those that the read has found.
     fn read_partition(
         &mut self,
         fetch: &Fetch,
@@ -103,9 +115,13 @@ impl Partitions {
             Some(result) => result.within(request.params.limit),
             None => fetch.handler.replicas.read(&request),
         };
+        // The replica has accepted the fetch before, so a new epoch under the same leader does not fail it.
         if let Some(request) = fetch.in_later_epoch(request, &result) {
             result = fetch.handler.replicas.read(&request);
         }
+
+        // If the fetch waits on, the count continues from this read. One in the background may be incomplete,
+        // so the count then starts again.
         readable.bytes = counted_bytes(&result, wanted);
         readable.available = match result {
             ReadResult::Records { bounds, last_stable, .. }

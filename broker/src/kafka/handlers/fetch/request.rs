@@ -22,6 +22,9 @@ use crate::replica_manager::{ReadRequest, ReadResult, ReplicaManager};
 
 /// First version that allows fetching from a follower (KIP-392).
 const FOLLOWERS_SERVE: i16 = 11;
+/// The values of `isolation_level`.
+pub(super) const READ_UNCOMMITTED: i8 = 0;
+pub(crate) const READ_COMMITTED: i8 = 1;
 
 /// The components that Fetch requests use.
 #[derive(Debug)]
@@ -31,6 +34,7 @@ pub(crate) struct FetchHandler {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) sessions: Arc<FetchSessions>,
     pub(crate) diagnostics: Arc<Diagnostics>,
+    /// Bounds the memory of all responses that clients have not read yet.
     pub(crate) budget: ResponseBudget,
     /// `fetch.max.bytes`.
     pub(crate) max_bytes: usize,
@@ -38,18 +42,23 @@ pub(crate) struct FetchHandler {
     pub(crate) rack_aware: bool,
 }
 
+/// A request with all that it needs while it waits.
 pub(super) struct Fetch {
     pub(super) responder: Responder,
     pub(super) listener: Arc<str>,
     pub(super) handler: Arc<FetchHandler>,
     pub(super) request: FetchRequest,
+    /// Its session, and the partitions to read. An incremental `request` lists only some of them.
     pub(super) context: Context,
+    /// The client's permissions. `None` without an authorizer.
     pub(super) access: Option<Access>,
     /// Set if the client has a `consumer_byte_rate`.
     pub(super) throttler: Option<Arc<Throttler>>,
     /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     pub(super) follower: Option<BrokerId>,
+    /// Whether it has waited for records, which means that the replicas have accepted it before.
     pub(super) has_waited: bool,
+    /// The order in which partitions are read while the budget is short.
     pub(super) read_order: ReadOrderOfConnection,
 }
 
@@ -58,59 +67,66 @@ impl Fetch {
         usize::try_from(self.request.min_bytes).unwrap_or(0)
     }
 
-    /// The bytes that end the wait. Waiting for more than the budget lets the response have would gain nothing.
+    /// The bytes that end the wait. Waiting for more than the budget lets the response have would gain
+    /// nothing.
     pub(super) fn awaited_bytes(&self) -> usize {
         self.min_bytes().min(self.handler.budget.share(self.min_bytes()))
     }
 
+    /// The isolation level, which a fetch with a replica id cannot choose.
     pub(super) fn isolation(&self) -> Isolation {
         match (self.request.isolation_level, self.follower) {
-            (1, None) => Isolation::ReadCommitted,
+            (READ_COMMITTED, None) => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         }
     }
 
+    /// The read of one partition, within its own limit and `limit`, which is what the response still allows.
     pub(super) fn read_request(
         &self,
         at: TopicPartition,
         wanted: &RequestedPartition,
-        left: usize,
-        at_least_one: bool,
+        limit: ReadLimit,
     ) -> ReadRequest {
         let params = &wanted.params;
-        let max_bytes = usize::try_from(params.partition_max_bytes).unwrap_or(0).min(left);
+        let max_bytes = usize::try_from(params.partition_max_bytes).unwrap_or(0).min(limit.max_bytes);
+
         ReadRequest {
             at,
             isolation: self.isolation(),
             is_alone: self.context.wanted().len() == 1,
             params: ConsumerFetch {
-                leader_epoch: (params.current_leader_epoch >= 0)
-                    .then_some(LeaderEpoch(params.current_leader_epoch)),
+                leader_epoch: known_epoch(params.current_leader_epoch),
                 position: Offset(params.fetch_offset),
-                last_epoch: (params.last_fetched_epoch >= 0)
-                    .then_some(LeaderEpoch(params.last_fetched_epoch)),
+                last_epoch: known_epoch(params.last_fetched_epoch),
                 follower_may_serve: self.follower.is_none() && self.responder.version >= FOLLOWERS_SERVE,
-                limit: ReadLimit { max_bytes, at_least_one },
+                limit: ReadLimit { max_bytes, ..limit },
             },
         }
     }
 
-    /// Each resolved partition counts as read once in a request, however often it is inspected.
+    /// Counts one read in the topic's metrics for each partition that exists and is authorized. `is_resolved`
+    /// says that for each partition, in order. Call it once for a request, however often that is woken.
     pub(super) fn count_reads(&self, mut is_resolved: impl Iterator<Item = bool>) {
         let view = ClusterView { image: &self.handler.metadata.load(), listener: &self.listener };
-        let hosted = |it: &RequestedPartition| {
-            self.handler.replicas.get(view.partition(&it.topic, it.params.partition).ok()?)
+        let hosted = |wanted: &RequestedPartition| {
+            self.handler.replicas.get(view.partition(&wanted.topic, wanted.params.partition).ok()?)
         };
+
         for of_topic in self.context.wanted().chunk_by(|a, b| a.topic == b.topic) {
-            let count = is_resolved.by_ref().take(of_topic.len()).filter(|it| *it).count();
+            let count = is_resolved.by_ref().take(of_topic.len()).filter(|resolved| *resolved).count();
+            // The metric is by topic, so one lookup serves all of these partitions.
             if let Some(hosted) = of_topic.iter().find_map(hosted) {
                 hosted.traffic.reads.add(count as u64);
             }
         }
     }
 
-    /// A fetch that was accepted stays valid while this broker leads each following epoch. Returns the request
-    /// to repeat if only such an epoch has failed it.
+    /// Returns the request in the current leader epoch, if `result` has fenced it although this broker has
+    /// led ever since the epoch that it names.
+    ///
+    /// The epoch can grow under the same leader while a fetch waits. No record was replaced then, so a fetch
+    /// that was accepted need not fail.
     pub(super) fn in_later_epoch(
         &self,
         mut request: ReadRequest,
@@ -118,7 +134,7 @@ impl Fetch {
     ) -> Option<ReadRequest> {
         let ReadResult::Refused(NotServed::FencedEpoch { ours }) = *result else { return None };
         let requested = request.params.leader_epoch.replace(ours)?;
-        self.handler.replicas.has_led_since(request.at, requested).then_some(request)
+        if self.handler.replicas.has_led_since(request.at, requested) { Some(request) } else { None }
     }
 
     /// The follower in the consumer's rack that it should read from, if any.
@@ -131,16 +147,16 @@ impl Fetch {
         if !self.handler.rack_aware || rack.is_empty() || self.follower.is_some() {
             return None;
         }
+
         let in_rack = |id| view.endpoint(id).is_some_and(|(broker, _)| broker.rack.as_ref() == Some(rack));
-        self.handler
-            .replicas
-            .get(request.at)?
-            .try_lock()?
-            .replica
-            .preferred_read_replica(request.params.position, in_rack)
+        let hosted = self.handler.replicas.get(request.at)?;
+        // A redirect is not worth waiting for a slow disk.
+        let locked = hosted.try_lock()?;
+        locked.replica.preferred_read_replica(request.params.position, in_rack)
     }
 
-    /// The error for a replica id that is not a follower of the partition.
+    /// Refuses a replica id that is not a follower of the partition. Call it after the replica has checked
+    /// the leader epoch.
     pub(super) fn check_follower(&self, image: &Image, request: &ReadRequest) -> Result<(), NotServed> {
         if self.follower.is_none_or(|id| follows(image, request.at, id)) {
             return Ok(());
@@ -150,6 +166,13 @@ impl Fetch {
     }
 }
 
+/// A client that does not know an epoch sends -1.
+fn known_epoch(epoch: i32) -> Option<LeaderEpoch> {
+    if epoch >= 0 { Some(LeaderEpoch(epoch)) } else { None }
+}
+
+/// A consumer needs `Read` on the topic. A follower needs `ClusterAction`, but gets the topic's error without
+/// it.
 pub(super) fn authorize(
     access: Option<&Access>,
     follower: Option<BrokerId>,

@@ -13,38 +13,46 @@ use minikafka_wire::fetch::{
 use super::request::Fetch;
 use crate::error_code::HasErrorCode;
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
-use crate::kafka::fetch_sessions::{Context, RequestedPartition, by_topic};
+use crate::kafka::fetch_sessions::{Context, NO_SESSION, RequestedPartition, TOPIC_IDS, by_topic};
 use crate::replica_manager::{LogOffsets, ReadResult};
 
-const BY_ID: i16 = 13;
+/// First version that names the new leader of a partition that has moved (KIP-951).
 const SENDS_LEADERS: i16 = 16;
 
+/// The partitions of a response, each with what the client has requested for it.
 pub(super) type Responses<'a> = Vec<(&'a RequestedPartition, PartitionResponse)>;
 
 impl Fetch {
+    /// A successful response with only the offsets. Its list of aborted transactions is empty for a
+    /// `read_committed` consumer, and null for any other.
     pub(super) fn without_records(&self, offsets: LogOffsets) -> PartitionResponse {
+        let is_read_committed = self.isolation() == Isolation::ReadCommitted;
         PartitionResponse {
             high_watermark: offsets.high_watermark.0,
             last_stable_offset: offsets.last_stable.0,
             log_start_offset: offsets.log_start.0,
-            aborted_transactions: (self.isolation() == Isolation::ReadCommitted).then(Vec::new),
+            aborted_transactions: if is_read_committed { Some(Vec::new()) } else { None },
             ..PartitionResponse::default()
         }
     }
 
+    /// Translates the result of a read, and counts it in the metrics if it has failed.
     pub(super) fn partition_response(&self, at: TopicPartition, result: ReadResult) -> PartitionResponse {
         match result {
             ReadResult::Records { records, aborted, bounds, last_stable, has_lost_tail, .. } => {
                 let mut response = self.without_records(LogOffsets::new(bounds, last_stable));
                 if has_lost_tail {
-                    // They are unknown. A consumer that reached them would report no lag, or the partition's end.
+                    // Committed records may be missing at the end of this log, so the real offsets are
+                    // unknown. A consumer that reached the local ones would report no lag, or the partition's
+                    // end.
                     response.high_watermark = -1;
                     response.last_stable_offset = -1;
                 }
+
                 if let Some(listed) = &mut response.aborted_transactions {
-                    listed.extend(aborted.iter().map(|it| AbortedTransaction {
-                        producer_id: it.producer.0,
-                        first_offset: it.first_offset.0,
+                    listed.extend(aborted.iter().map(|transaction| AbortedTransaction {
+                        producer_id: transaction.producer.0,
+                        first_offset: transaction.first_offset.0,
                     }));
                 }
                 PartitionResponse { records: records.into(), ..response }
@@ -58,7 +66,9 @@ impl Fetch {
                 ..self.without_records(LogOffsets::new(bounds, last_stable))
             },
             ReadResult::OutOfRange | ReadResult::Corrupt | ReadResult::Refused(_) | ReadResult::NotHosted => {
-                self.handler.replicas.get(at).inspect(|hosted| hosted.traffic.failed_reads.one());
+                if let Some(hosted) = self.handler.replicas.get(at) {
+                    hosted.traffic.failed_reads.one();
+                }
                 failed(result.code())
             }
         }
@@ -69,48 +79,55 @@ impl Fetch {
         if let Some(throttler) = &self.throttler {
             *throttler.next_partition().lock() = self.first_left_out(&responses);
         }
+
         let image = self.handler.metadata.image();
         self.count_bytes_out(&image, &responses);
         let node_endpoints = self.add_leader_hints(&image, &mut responses);
-        let session_id = match &self.context {
+        let session_id = self.update_session(&mut responses);
+
+        let responses = by_topic(responses.into_iter().map(|(wanted, response)| (&wanted.topic, response)));
+        FetchResponse { session_id, responses, node_endpoints, ..FetchResponse::default() }
+    }
+
+    /// Opens or updates the session, and returns its id. An incremental response keeps only what has changed.
+    fn update_session(&self, responses: &mut Responses<'_>) -> i32 {
+        match &self.context {
             Context::Full(wanted) => {
-                let by_id = self.responder.version >= BY_ID;
-                self.handler.sessions.open(
-                    self.handler.clock.mono(),
-                    by_id,
-                    wanted,
-                    responses.iter().map(|(_, it)| it),
-                )
+                let by_id = self.responder.version >= TOPIC_IDS;
+                let sent = responses.iter().map(|(_, response)| response);
+                self.handler.sessions.open(self.handler.clock.mono(), by_id, wanted, sent)
             }
             Context::Incremental { id, session, .. } => {
                 let mut session = session.lock();
                 responses.retain(|(wanted, response)| session.record_response(&wanted.topic, response));
                 *id
             }
-            Context::Sessionless(_) | Context::Refused(_) => 0,
-        };
-        let responses = by_topic(responses.into_iter().map(|(wanted, response)| (&wanted.topic, response)));
-        FetchResponse { session_id, responses, node_endpoints, ..FetchResponse::default() }
+            Context::Sessionless(_) | Context::Refused(_) => NO_SESSION,
+        }
     }
 
-    /// Returns an empty response if the records exceed the client's quota. A session stays as it is.
+    /// Charges the records to the client's quota. If they exceed it, nothing is charged, and this returns an
+    /// empty response to send instead. A session records nothing of that, so the next response has the same
+    /// changes.
     pub(super) fn throttled(&self, responses: &Responses<'_>) -> Option<FetchResponse> {
         let throttler = self.throttler.as_ref()?;
-        let throttle_time_ms =
-            throttler.try_charge_fetch(responses.iter().map(|(_, it)| it.records.len()).sum()).err()?;
-        let session_id = if let Context::Incremental { id, .. } = self.context { id } else { 0 };
+        let bytes = responses.iter().map(|(_, response)| response.records.len()).sum();
+        let Err(throttle_time_ms) = throttler.try_charge_fetch(bytes) else { return None };
+
+        let session_id = if let Context::Incremental { id, .. } = self.context { id } else { NO_SESSION };
         Some(FetchResponse { throttle_time_ms, session_id, ..FetchResponse::default() })
     }
 
-    /// Notes whose turn it was, so that the next response starts with the other partitions.
+    /// Notes the partitions that were served, so that the others come first while the response budget is
+    /// short.
     pub(super) fn record_turns(&self, served: &[TopicPartition]) {
         self.read_order.lock().record(served, |at| self.handler.replicas.get(at).is_some());
     }
 
     /// The first partition that has records, but got no space in the response.
     ///
-    /// Under a quota, the next fetch starts there. A client without a session rotates its partitions with each
-    /// request, so if every second request is refused, the same half of them would always come first.
+    /// Under a quota, the next fetch starts there. A client without a session rotates its partitions with
+    /// each request, so if every second request is refused, the same half of them would always come first.
     fn first_left_out(&self, responses: &Responses<'_>) -> Option<(TopicKey, i32)> {
         let (wanted, _) = responses.iter().find(|(wanted, response)| {
             let end = match self.isolation() {
@@ -122,10 +139,10 @@ impl Fetch {
         Some((wanted.topic.clone(), wanted.params.partition))
     }
 
-    /// Only records that are sent count. A quota may discard what was read.
+    /// Adds the records to the topics' metrics. It is not done at the read, which a quota may discard.
     fn count_bytes_out(&self, image: &Image, responses: &Responses<'_>) {
         let view = ClusterView { image, listener: &self.listener };
-        for (wanted, response) in responses.iter().filter(|it| !it.1.records.is_empty()) {
+        for (wanted, response) in responses.iter().filter(|(_, response)| !response.records.is_empty()) {
             let at = view.partition(&wanted.topic, wanted.params.partition).ok();
             if let Some(hosted) = at.and_then(|at| self.handler.replicas.get(at)) {
                 hosted.traffic.bytes_out.add(response.records.len() as u64);
@@ -133,10 +150,13 @@ impl Fetch {
         }
     }
 
+    /// Names the leader in the error of each partition that has moved, and returns those leaders' addresses.
+    /// That saves the client a Metadata request.
     fn add_leader_hints(&self, image: &Image, responses: &mut Responses<'_>) -> Vec<NodeEndpoint> {
         if self.responder.version < SENDS_LEADERS {
             return Vec::new();
         }
+
         let view = ClusterView { image, listener: &self.listener };
         let moved = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()];
         let mut leaders = BTreeSet::new();
@@ -149,13 +169,21 @@ impl Fetch {
                 leaders.insert(leader);
             }
         }
+
+        // Followers get broker addresses from the metadata.
+        if self.follower.is_some() {
+            return Vec::new();
+        }
         let endpoint = |id| {
             let (broker, at) = view.endpoint(id)?;
-            let (host, port) = (at.host.clone(), i32::from(at.port));
-            Some(NodeEndpoint { node_id: broker.id.0, host, port, rack: broker.rack.clone() })
+            Some(NodeEndpoint {
+                node_id: broker.id.0,
+                host: at.host.clone(),
+                port: i32::from(at.port),
+                rack: broker.rack.clone(),
+            })
         };
-        // Followers get broker addresses from the metadata.
-        leaders.into_iter().filter(|_| self.follower.is_none()).filter_map(endpoint).collect()
+        leaders.into_iter().filter_map(endpoint).collect()
     }
 }
 
@@ -171,10 +199,11 @@ pub(super) fn failed_request(request: &FetchRequest, version: i16, code: ErrorCo
         partitions: topic.partitions.iter().map(partition).collect(),
         ..TopicResponse::default()
     };
+
     FetchResponse {
         error_code: code.code(),
         session_id: request.session_id,
-        responses: if version < BY_ID { request.topics.iter().map(topic).collect() } else { Vec::new() },
+        responses: if version < TOPIC_IDS { request.topics.iter().map(topic).collect() } else { Vec::new() },
         ..FetchResponse::default()
     }
 }

@@ -1,4 +1,18 @@
 //! Appends the batches of Produce requests, on a network thread for as long as that is cheap.
+//!
+//! A connection calls [`append_together`] for the requests that have arrived together, and then
+//! [`Appends::start`] for each of them in order:
+//!
+//! ```text
+//!               request 1   request 2   request 3
+//! partition A      a1          a2          a3       `append_together`: one lock and one disk write
+//! partition B                  b2                   `start` of request 2
+//! ```
+//!
+//! A request's *turn* comes when the connection has responded to all earlier ones. Before that, its batches
+//! are *early*. A replica returns an early batch that it cannot accept now. The batch is then *held* until
+//! its turn, when Kafka would have handled it. Nothing else starts on the connection meanwhile, which keeps
+//! the order.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,47 +28,92 @@ use crate::kafka::batch_budget::BatchBudget;
 use crate::kafka::offload::{Offload, TIME_SLICE, Work};
 use crate::kafka::pipeline::Turn;
 use crate::kafka::reply::{CloseReason, Reply};
+use crate::partition::Partition;
 use crate::replica_manager::{Write, WriteOutcome};
 
-/// Gives each partition that several requests write to one append, in request order. What is left after a time
-/// slice, or from an expensive or held batch on, is appended by [`Appends::start`] of each request in order.
+/// Where a batch is among the requests that append together. It sorts by partition, and then in request
+/// order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct BatchPlace {
+    at: TopicPartition,
+    request: usize,
+    slot: usize,
+}
+
+/// Gives each partition that several requests write to one append, in request order. What is left after a
+/// time slice, or from an expensive or held batch on, is appended by [`Appends::start`] of each request in
+/// order.
 pub(crate) fn append_together(requests: &mut [Appends]) {
     let [first, _, ..] = requests else { return };
     let handler = Arc::clone(&first.builder.handler);
-    let mut batches = Vec::with_capacity(requests.iter().map(|it| it.slots.len()).sum());
+    let places = places_by_partition(requests);
+
+    let started = Instant::now();
+    let now = handler.clock.wall();
+    let shared_partitions = places.chunk_by(|a, b| a.at == b.at).filter(|places| places.len() > 1);
+    for (partitions_done, places) in shared_partitions.enumerate() {
+        if partitions_done > 0 && started.elapsed() >= TIME_SLICE {
+            break;
+        }
+
+        let Some(hosted) = handler.replicas.get(places[0].at) else { continue };
+        // Too many threads wait for its lock already. `start` waits without a thread.
+        if hosted.is_crowded() {
+            continue;
+        }
+        let writes = take_cheap_writes(requests, places, &hosted, now, started);
+        if writes.is_empty() {
+            continue;
+        }
+
+        let results = handler.replicas.write_all(&hosted, writes);
+        for (place, result) in places.iter().zip(results) {
+            requests[place.request].slots[place.slot].state = result.into();
+        }
+    }
+}
+
+/// Lists and sorts the batches that have passed all checks so far.
+fn places_by_partition(requests: &[Appends]) -> Vec<BatchPlace> {
+    let mut places = Vec::with_capacity(requests.iter().map(|appends| appends.slots.len()).sum());
     for (request, appends) in requests.iter().enumerate() {
-        let valid = appends.slots.iter().enumerate().filter(|(_, it)| matches!(it.state, State::Payload(..)));
-        batches.extend(valid.filter_map(|(slot, it)| Some((it.at?, request, slot))));
-    }
-    batches.sort_unstable();
-    let (started, now) = (Instant::now(), handler.clock.wall());
-    let shared = batches.chunk_by(|a, b| a.0 == b.0).filter(|it| it.len() > 1);
-    for (_, batches) in
-        shared.enumerate().take_while(|(done, _)| *done == 0 || started.elapsed() < TIME_SLICE)
-    {
-        let Some(hosted) = handler.replicas.get(batches[0].0).filter(|it| !it.is_crowded()) else { continue };
-        let (rules, mut writes) = (hosted.settings().rules, Vec::with_capacity(batches.len()));
-        for &(_, request, slot) in batches {
-            let Some(mut write) = requests[request].take_write(slot, &rules, now) else { break };
-            write.is_early |= request > 0;
-            // A request may decompress a little on this thread, but many of them add up.
-            let is_compressed = write
-                .batch
-                .as_ref()
-                .map_or(true, |it| it.header().compression() != Ok(CompressionType::None));
-            writes.push(write);
-            if is_compressed && started.elapsed() >= TIME_SLICE {
-                break;
-            }
-        }
-        if !writes.is_empty() {
-            for (&(_, request, slot), started) in
-                batches.iter().zip(handler.replicas.write_all(&hosted, writes))
-            {
-                requests[request].slots[slot].state = started.into();
+        for (index, slot) in appends.slots.iter().enumerate() {
+            if let (State::Payload(_), Some(at)) = (&slot.state, slot.at) {
+                places.push(BatchPlace { at, request, slot: index });
             }
         }
     }
+
+    places.sort_unstable();
+    places
+}
+
+/// Validates one partition's batches in order, and takes them out of their slots. It stops at the first that
+/// is too expensive for a network thread, because no later batch may overtake that one.
+fn take_cheap_writes(
+    requests: &mut [Appends],
+    places: &[BatchPlace],
+    hosted: &Partition,
+    now: WallMs,
+    slice_started: Instant,
+) -> Vec<Write> {
+    let rules = hosted.settings().rules;
+    let mut writes = Vec::with_capacity(places.len());
+
+    for place in places {
+        let Some(mut write) = requests[place.request].take_write(place.slot, &rules, now) else { break };
+        // Even if the first request's turn has come, that of the others has not.
+        write.is_early |= place.request > 0;
+        let is_uncompressed =
+            write.batch.as_ref().is_ok_and(|batch| batch.header().compression() == Ok(CompressionType::None));
+        writes.push(write);
+
+        // A request may decompress a little on this thread, but many of them add up.
+        if !is_uncompressed && slice_started.elapsed() >= TIME_SLICE {
+            break;
+        }
+    }
+    writes
 }
 
 /// Why a request has stopped before its last batch.
@@ -67,13 +126,16 @@ enum Pause {
 
 /// Validates and appends the batches of a request, in order.
 pub(crate) struct Appends {
+    /// One for each partition, in the request's order.
     pub(super) slots: Vec<Slot>,
-    /// The slots before this one are done.
+    /// The slots before this one have been appended, or have failed.
     next: usize,
     /// The timeouts of the slots before this one are deferred.
     deferred: usize,
+    /// `None` if the request's value is invalid.
     acks: Option<Acks>,
     timeout: Duration,
+    /// How much the request may still decompress.
     budget: BatchBudget,
     builder: ResponseBuilder,
     pub(super) turn: Turn,
@@ -96,21 +158,24 @@ impl Appends {
         self.acks != Some(Acks::None)
     }
 
-    /// Appends what is cheap and need not wait, and defers the rest.
+    /// Appends what is cheap and need not wait, and defers the rest. Expensive batches go on in time slices
+    /// on the blocking pool. After waiting for a held batch, this starts again from there.
     pub(crate) fn start(mut self, offload: &Offload) -> Result<Reply, CloseReason> {
         let Err(mut pause) = self.append_for_one_slice(None) else { return self.finish() };
+
         let offload = offload.clone();
         Ok(Reply::Deferred(Box::pin(async move {
             loop {
                 self.defer_timeouts();
                 if let Pause::Held(at) = pause {
                     self.turn.wait().await;
-                    // Like Kafka's, this wait has no timeout. If the batch failed, the producer's next one could
-                    // become its first in the log, and the retry would pass for a duplicate.
+                    // Like Kafka's, this wait has no timeout. If the batch failed, the producer's next one
+                    // could become its first in the log, and the retry would pass for a duplicate.
                     self.builder.handler.replicas.until_writable(at).await;
                     return self.start(&offload);
                 }
-                // Other connections get their turn between two batches.
+
+                // Each slice queues for a worker again, so that other connections get one in between.
                 let (offloaded, permit) = offload.start(Work::Codec).await;
                 match self.append_for_one_slice(Some(permit)) {
                     Ok(()) => return Ok(self.finish()?.holding(offloaded)),
@@ -130,15 +195,20 @@ impl Appends {
         self.deferred = self.next;
     }
 
-    /// A worker's permit allows one expensive batch.
+    /// Appends from `next` on, for at most a time slice. A worker's permit allows one expensive batch: the
+    /// first.
     fn append_for_one_slice(&mut self, mut permit: Option<SemaphorePermit<'_>>) -> Result<(), Pause> {
-        let mut started = None;
+        let mut slice_started = None;
         while let Some(slot) = self.slots.get(self.next) {
-            if let (State::Payload(_) | State::Held(_), Some(at)) = (&slot.state, slot.at) {
+            if slot.state.awaits_append()
+                && let Some(at) = slot.at
+            {
                 let now = Instant::now();
-                if now >= *started.get_or_insert(now) + TIME_SLICE {
+                let slice_end = *slice_started.get_or_insert(now) + TIME_SLICE;
+                if now >= slice_end {
                     return Err(Pause::Busy);
                 }
+
                 self.slots[self.next].state = self.append_next(at, permit.take())?;
                 if let State::Held(_) = self.slots[self.next].state {
                     return Err(Pause::Held(at));
@@ -149,7 +219,8 @@ impl Appends {
         Ok(())
     }
 
-    /// Returns the new state of the next slot. After a pause the slot is unchanged.
+    /// Tries to append the batch of the next slot, and returns its new state. After a pause the slot is
+    /// unchanged.
     fn append_next(
         &mut self,
         at: TopicPartition,
@@ -159,13 +230,17 @@ impl Appends {
         let slot = &mut self.slots[self.next];
         let handler = &self.builder.handler;
         let is_early = !self.turn.has_come();
+
         let Some(acks) = self.acks else { return Ok(State::Failed(ErrorCode::InvalidRequiredAcks, None)) };
         let Some(hosted) = handler.replicas.get(at) else {
+            // This broker may host the replica by the request's turn.
             return if is_early { Err(Pause::Held(at)) } else { Ok(NOT_HOSTED) };
         };
+        // Too many threads wait for its lock already, so this request waits without a thread.
         if hosted.is_crowded() {
             return Err(Pause::Held(at));
         }
+
         let write = if let State::Payload(records) = &mut slot.state {
             let rules = hosted.settings().rules;
             let now = handler.clock.wall();
@@ -179,6 +254,7 @@ impl Appends {
                 Err(over) => return Ok(State::Failed(ErrorCode::MessageTooLarge, Some(over.to_string()))),
             }
         } else {
+            // A held batch is validated already. The caller overwrites the placeholder.
             match std::mem::replace(&mut slot.state, NOT_HOSTED) {
                 State::Held(mut write) => {
                     write.is_early = is_early;
@@ -187,6 +263,7 @@ impl Appends {
                 decided => return Ok(decided),
             }
         };
+
         // Writes that wait for one slow file must not occupy all workers.
         drop(permit);
         Ok(handler.replicas.write_verified(&hosted, write, slot.guard).into())
@@ -200,10 +277,18 @@ impl Appends {
         Some(Write::new(batch, acks, self.timeout, !self.turn.has_come()))
     }
 
+    /// Replies once every batch has been appended or has failed. The reply waits if one is not acknowledged
+    /// yet.
     fn finish(self) -> Result<Reply, CloseReason> {
+        debug_assert!(
+            !self.slots.iter().any(|slot| slot.state.awaits_append()),
+            "each batch is appended or has failed before the reply"
+        );
+
         let has_response = self.has_response();
         let Appends { slots, builder, timeout, .. } = self;
         let responder = builder.responder;
+
         if !has_response {
             return builder.finish_without_response(&slots);
         }

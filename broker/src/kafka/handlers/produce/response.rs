@@ -1,4 +1,7 @@
-//! Turns the outcomes of a Produce request into its response, and reports the failures.
+//! Turns the outcomes of a Produce request into its response, and reports the failures to the diagnostics.
+//!
+//! `appends.rs` calls it after the request's last append. Each partition has a [`Slot`], which holds its
+//! outcome or a write that still waits for the in-sync replicas.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -49,6 +52,7 @@ fn failed(code: ErrorCode, message: Option<String>) -> PartitionResponse {
     }
 }
 
+/// The response for a batch that was appended. It has the offsets even with an error, such as a timeout.
 fn written(code: ErrorCode, written: &Written) -> PartitionResponse {
     PartitionResponse {
         error_code: code.code(),
@@ -59,10 +63,11 @@ fn written(code: ErrorCode, written: &Written) -> PartitionResponse {
     }
 }
 
+/// `partition` is the name that error messages use, such as `orders-3`.
 fn partition_response(outcome: &WriteOutcome, partition: &dyn Display) -> PartitionResponse {
     let code = outcome.code();
     match outcome {
-        WriteOutcome::Written(it) => written(code, it),
+        WriteOutcome::Written(offsets) => written(code, offsets),
         WriteOutcome::Waited(done) => written(code, &done.written()),
         WriteOutcome::NotHosted | WriteOutcome::TransactionRefused(_) => failed(code, None),
         WriteOutcome::Refused(refusal) => match refusal {
@@ -92,43 +97,58 @@ fn record_error((index, message): (i32, String)) -> RecordError {
 /// Builds the response.
 pub(super) struct ResponseBuilder {
     pub(super) responder: Responder,
+    /// The request's topics, to which the partitions' responses are added.
     pub(super) topics: Vec<TopicResponse>,
+    /// The request's `acks` and timeout, for the diagnostics.
     pub(super) terms: WriteTerms,
+    /// The client's listener, which decides the addresses of the leaders in the response.
     pub(super) listener: Arc<str>,
     pub(super) activity: Activity,
     pub(super) handler: Arc<ProduceHandler>,
 }
 
 impl ResponseBuilder {
+    /// Returns the response for one partition, and reports it if it has failed.
     fn partition(&self, slot: Slot) -> PartitionResponse {
         self.report_failure(&slot);
+
         let response = match slot.state {
             State::Failed(code, message) => failed(code, message),
+            // A success has no message, so the partition's name is not looked up.
             State::Ended(outcome) if outcome.code() == ErrorCode::None => partition_response(&outcome, &""),
-            State::Ended(outcome) => {
-                // Record errors contain the topic name even if the request used an id.
-                let hosted = slot.at.and_then(|at| self.handler.replicas.get(at));
-                let name =
-                    hosted.as_ref().map_or(self.topics[slot.topic].name.as_str(), |hosted| &hosted.topic);
-                let mut response = partition_response(&outcome, &format_args!("{name}-{}", slot.index));
-                if let Some(hosted) = &hosted {
-                    response.error_message = self.explained(hosted, &outcome, response.error_message);
-                }
-                match (&outcome, hosted.as_ref().and_then(|hosted| hosted.lock().replica.bounds())) {
-                    // Errors found inside a batch include the log start offset.
-                    (WriteOutcome::Refused(ProduceRefusal::Batch(refusal)), Some(bounds))
-                        if refusal.shows_log_start() =>
-                    {
-                        with_log_start(response, bounds.log_start)
-                    }
-                    _ => response,
-                }
-            }
+            State::Ended(ref outcome) => self.replica_error(&slot, outcome),
+            // Every slot has its result by now.
             State::Payload(_) | State::Held(_) | State::Waiting(_) => {
                 failed(ErrorCode::UnknownServerError, None)
             }
         };
         PartitionResponse { index: slot.index, ..response }
+    }
+
+    /// The response for a write that the replica manager has refused, or could not commit.
+    fn replica_error(&self, slot: &Slot, outcome: &WriteOutcome) -> PartitionResponse {
+        let hosted = slot.at.and_then(|at| self.handler.replicas.get(at));
+        let topic = self.topic_name(slot, hosted.as_deref());
+        let mut response = partition_response(outcome, &format_args!("{topic}-{}", slot.index));
+
+        let Some(hosted) = hosted else { return response };
+        response.error_message = self.explained(&hosted, outcome, response.error_message);
+
+        // Errors found inside a batch include the log start offset.
+        let bounds = hosted.lock().replica.bounds();
+        if let WriteOutcome::Refused(ProduceRefusal::Batch(refusal)) = outcome
+            && refusal.shows_log_start()
+            && let Some(bounds) = bounds
+        {
+            return with_log_start(response, bounds.log_start);
+        }
+        response
+    }
+
+    /// Messages and events name the topic even if the request used an id. The name is empty if it did, and
+    /// this broker has no replica.
+    fn topic_name<'a>(&'a self, slot: &Slot, hosted: Option<&'a Partition>) -> &'a str {
+        hosted.map_or(self.topics[slot.topic].name.as_str(), |hosted| &hosted.topic)
     }
 
     /// Finishes an acks=0 request. There is no response, so an error is signalled by closing the connection.
@@ -140,16 +160,18 @@ impl ResponseBuilder {
         Err(CloseReason::AcksZero(format!("partition {}: {}", slot.index, slot.state.code())))
     }
 
+    /// Records a failed write for the broker and for its client, where `explain` finds it. Ignores a success.
     fn report_failure(&self, slot: &Slot) {
         let code = slot.state.code();
         if code == ErrorCode::None {
             return;
         }
-        // Events contain the topic name even if the request used an id.
+
         let hosted = slot.at.and_then(|at| self.handler.replicas.get(at));
-        let topic = hosted.as_ref().map_or(self.topics[slot.topic].name.as_str(), |hosted| &hosted.topic);
+        let topic = self.topic_name(slot, hosted.as_deref());
         let failed = FailedWrite { topic, partition: slot.index, hosted: hosted.as_deref(), code };
         self.handler.diagnostics.write_failed(&failed, || slot.state.why());
+
         if is_final(code) {
             self.activity.write_failed(topic, slot.index, code, || slot.state.why());
         } else if !topic.is_empty() {
@@ -174,26 +196,33 @@ impl ResponseBuilder {
             WriteOutcome::Refused(ProduceRefusal::NotEnoughReplicas(_)) => message,
             _ => return message,
         };
+
         let silent = self.handler.diagnostics.silent_controllers().map(|silent| format!(" {silent}"));
         message.map(|message| message + &silent.unwrap_or_default())
     }
 
-    /// Waits for the in-sync replicas. The connection first polls this in the request's turn and after its last
-    /// append. The `timeout` of a batch that expires early counts from then.
+    /// Waits for the in-sync replicas.
+    ///
+    /// As in Kafka, the `timeout` counts from when the connection's earlier requests are done and this one
+    /// has appended, which is when this is first polled. A batch that was appended before has a provisional
+    /// deadline. If that passes, the batch *expires early*, and waits again until the real one.
     pub(super) async fn wait(self, mut slots: Vec<Slot>, timeout: Duration) -> ProduceResponse {
         let since = self.handler.clock.mono();
         let deadline = since.after(timeout);
+
         for slot in &mut slots {
             while let State::Waiting(delayed) = &mut slot.state {
                 let done = match futures::poll!(&mut delayed.done) {
                     Poll::Ready(done) => done,
                     Poll::Pending => {
+                        // The diagnostics list the write while it waits. One that is done saves that cost.
                         let _listed = slot.at.and_then(|at| {
                             self.activity.waits(PendingWrite { at, terms: self.terms, since })
                         });
                         (&mut delayed.done).await
                     }
                 };
+
                 slot.state = if let (Ok(ProduceDone::ExpiredEarly(written)), Some(at)) = (&done, slot.at) {
                     self.handler.replicas.resume_write(at, delayed, *written, deadline).into()
                 } else if let Ok(outcome) = done {
@@ -207,10 +236,14 @@ impl ResponseBuilder {
         self.response(slots)
     }
 
+    /// Builds the response once no write waits. A partition that has moved names its new leader, which saves
+    /// the client a Metadata request.
     pub(super) fn response(mut self, slots: Vec<Slot>) -> ProduceResponse {
         let mut leaders = BTreeMap::new();
         for slot in slots {
-            let (topic, at, mut response) = (slot.topic, slot.at, self.partition(slot));
+            let Slot { topic, at, .. } = slot;
+            let mut response = self.partition(slot);
+
             if self.responder.version >= SENDS_LEADERS
                 && response.error_code == ErrorCode::NotLeaderOrFollower.code()
             {
@@ -222,6 +255,7 @@ impl ResponseBuilder {
             }
             self.topics[topic].partition_responses.push(response);
         }
+
         // As in Kafka, topics without partitions are omitted.
         self.topics.retain(|topic| !topic.partition_responses.is_empty());
         let node_endpoints = leaders.into_values().flatten().collect();

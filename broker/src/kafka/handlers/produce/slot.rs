@@ -1,4 +1,9 @@
 //! The state of each partition of a Produce request.
+//!
+//! ```text
+//! Payload ──► (Held) ──► (Waiting) ──► Ended
+//!    └──► Failed
+//! ```
 
 use bytes::Bytes;
 use minikafka_model::{ErrorCode, TopicPartition};
@@ -11,7 +16,9 @@ use crate::replica_manager::{DelayedWrite, Write, WriteOutcome, WriteStart};
 pub(super) struct Slot {
     /// The position of its topic in the response.
     pub(super) topic: usize,
+    /// The partition number, as the client sent it.
     pub(super) index: i32,
+    /// `None` if the partition does not exist, or the client may not write to it.
     pub(super) at: Option<TopicPartition>,
     /// Set once a transactional batch is verified.
     pub(super) guard: Option<VerificationGuard>,
@@ -19,12 +26,16 @@ pub(super) struct Slot {
 }
 
 pub(super) enum State {
-    /// Passed all checks so far.
+    /// Passed all checks so far. The CRC and the records are checked just before the append.
     Payload(Bytes),
-    /// Validated, and waiting for its turn or an epoch checkpoint.
+    /// Validated but not appended. It waits for the connection's earlier responses, or for an epoch
+    /// checkpoint.
     Held(Box<Write>),
+    /// An error that no replica has decided, with a message for the client. A slot may start like this.
     Failed(ErrorCode, Option<String>),
+    /// The replica manager's result, which may also be an error.
     Ended(WriteOutcome),
+    /// In the log, and waiting for the acknowledgements that `acks` requires.
     Waiting(DelayedWrite),
 }
 
@@ -39,6 +50,11 @@ impl From<WriteStart> for State {
 }
 
 impl State {
+    pub(super) fn awaits_append(&self) -> bool {
+        matches!(self, State::Payload(_) | State::Held(_))
+    }
+
+    /// The error so far. A write that is still in progress has none.
     pub(super) fn code(&self) -> ErrorCode {
         match self {
             State::Failed(code, _) => *code,

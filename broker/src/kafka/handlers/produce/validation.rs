@@ -1,4 +1,5 @@
-//! The checks of a Produce request that need no replica.
+//! The checks of a Produce request that need no replica: permissions, whether the partitions exist, and the
+//! framing of each payload. A request with several faults gets the error that Kafka would report.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
 use crate::kafka::payload::{Payload, payload};
 
+/// First version that identifies topics by id.
 const BY_ID: i16 = 13;
 /// First version that may carry zstd.
 const ZSTD: i16 = 7;
@@ -34,72 +36,93 @@ pub(super) fn validate(
     view: &ClusterView<'_>,
     access: Option<&Access>,
 ) -> (Vec<TopicResponse>, Vec<Slot>) {
-    let mut slots = Vec::with_capacity(topic_data.iter().map(|it| it.partition_data.len()).sum());
+    let mut slots = Vec::with_capacity(topic_data.iter().map(|data| data.partition_data.len()).sum());
     let mut topics = Vec::with_capacity(topic_data.len());
-    let mut scan = TransactionScan { known_id: has_transactional_id, open: true, refused: None };
+    let mut scan = TransactionScan { has_transactional_id, is_running: true, request_error: None };
+
     for (topic, data) in topic_data.into_iter().enumerate() {
         let key = topic_key(version >= BY_ID, &data.name, data.topic_id);
         let allowed = access.map_or(Ok(()), |access| access.topic_by_key(Operation::Write, &key));
-        let internal = view.topic(&key).is_ok_and(|topic| is_internal(&topic.name));
+        let is_internal_topic = view.topic(&key).is_ok_and(|topic| is_internal(&topic.name));
         let partition_responses = Vec::with_capacity(data.partition_data.len());
         topics.push(TopicResponse { name: data.name, topic_id: data.topic_id, partition_responses });
+
         for partition in data.partition_data {
             let at = allowed.and_then(|()| view.partition(&key, partition.index));
             let payload = payload(partition.records);
             scan.inspect(&payload);
-            let state = match (at, payload) {
-                (Err(code), _) => State::Failed(code, None),
-                (Ok(_), Payload::Batch(records, header)) => {
-                    if version < ZSTD && header.is_unknown_codec() {
-                        scan.refuse(ErrorCode::UnknownServerError, None);
-                        State::Failed(ErrorCode::UnknownServerError, None)
-                    } else if version < ZSTD && header.is_zstd() {
-                        State::Failed(ErrorCode::UnsupportedCompressionType, None)
-                    } else if internal {
-                        State::Failed(ErrorCode::InvalidTopicException, None)
-                    } else {
-                        State::Payload(records)
-                    }
-                }
-                (Ok(_), Payload::Invalid) => State::Failed(ErrorCode::InvalidRecord, None),
-                (Ok(_), Payload::Corrupt(message) | Payload::Unreadable(message)) => {
-                    State::Failed(ErrorCode::CorruptMessage, Some(message))
-                }
+
+            let state = match at {
+                Ok(_) => check_payload(payload, version, is_internal_topic, &mut scan),
+                Err(code) => State::Failed(code, None),
             };
             slots.push(Slot { topic, index: partition.index, at: at.ok(), guard: None, state });
         }
     }
+
     merge_repeated(&topics, &mut slots);
-    if let Some((code, message)) = scan.refused {
-        slots.iter_mut().for_each(|slot| slot.state = State::Failed(code, message.clone()));
+    if let Some((code, message)) = scan.request_error {
+        for slot in &mut slots {
+            slot.state = State::Failed(code, message.clone());
+        }
     }
     (topics, slots)
+}
+
+/// The first state of a partition that exists, and to which the client may write.
+fn check_payload(
+    payload: Payload,
+    version: i16,
+    is_internal_topic: bool,
+    scan: &mut TransactionScan,
+) -> State {
+    let (records, attributes) = match payload {
+        Payload::Batch(records, attributes) => (records, attributes),
+        Payload::Invalid => return State::Failed(ErrorCode::InvalidRecord, None),
+        Payload::Corrupt(message) | Payload::Unreadable(message) => {
+            return State::Failed(ErrorCode::CorruptMessage, Some(message));
+        }
+    };
+
+    if version < ZSTD && attributes.is_unknown_codec() {
+        // Kafka looks the codec up to rule out zstd, and an unknown one then fails the entire request.
+        scan.fail_request(ErrorCode::UnknownServerError);
+        State::Failed(ErrorCode::UnknownServerError, None)
+    } else if version < ZSTD && attributes.is_zstd() {
+        State::Failed(ErrorCode::UnsupportedCompressionType, None)
+    } else if is_internal_topic {
+        State::Failed(ErrorCode::InvalidTopicException, None)
+    } else {
+        State::Payload(records)
+    }
 }
 
 /// Before any other check, Kafka scans the first batch of each payload until it finds a transactional one. An
 /// unreadable payload during that scan fails the entire request.
 struct TransactionScan {
-    known_id: bool,
-    /// Whether the scan is still running.
-    open: bool,
-    refused: Option<(ErrorCode, Option<String>)>,
+    /// Whether the request has a transactional id. Authorization has removed one that the client may not use.
+    has_transactional_id: bool,
+    is_running: bool,
+    /// The code and message with which every partition of the request fails.
+    request_error: Option<(ErrorCode, Option<String>)>,
 }
 
 impl TransactionScan {
     fn inspect(&mut self, payload: &Payload) {
-        if !self.open {
+        if !self.is_running {
             return;
         }
+
         match payload {
             Payload::Unreadable(message) => {
-                self.open = false;
+                self.is_running = false;
                 // Overrides errors of earlier partitions, because Kafka scans before it checks them.
-                self.refused = Some((ErrorCode::CorruptMessage, Some(message.clone())));
+                self.request_error = Some((ErrorCode::CorruptMessage, Some(message.clone())));
             }
-            Payload::Batch(_, header) if header.is_transactional() => {
-                self.open = false;
-                if !self.known_id {
-                    self.refused = Some((ErrorCode::TransactionalIdAuthorizationFailed, None));
+            Payload::Batch(_, attributes) if attributes.is_transactional() => {
+                self.is_running = false;
+                if !self.has_transactional_id {
+                    self.request_error = Some((ErrorCode::TransactionalIdAuthorizationFailed, None));
                 }
             }
             Payload::Batch(..) | Payload::Invalid | Payload::Corrupt(_) => {}
@@ -107,28 +130,42 @@ impl TransactionScan {
     }
 
     /// Fails the entire request, unless it has already failed.
-    fn refuse(&mut self, code: ErrorCode, message: Option<String>) {
-        self.refused.get_or_insert((code, message));
+    fn fail_request(&mut self, code: ErrorCode) {
+        self.request_error.get_or_insert((code, None));
     }
 }
 
 /// Gives a topic or partition that appears twice a single entry in the response, and rejects that partition.
 /// Kafka silently drops the earlier records instead.
 fn merge_repeated(topics: &[TopicResponse], slots: &mut Vec<Slot>) {
-    let is_new = |(at, slot): (usize, &Slot)| slots[..at].iter().all(|earlier| earlier.index != slot.index);
+    // Most requests have a few different partitions of one topic.
+    let is_new = |(position, slot): (usize, &Slot)| {
+        slots[..position].iter().all(|earlier| earlier.index != slot.index)
+    };
     if topics.len() == 1 && slots.len() <= FEW_PARTITIONS && slots.iter().enumerate().all(is_new) {
         return;
     }
-    let mut first = BTreeMap::new();
-    let places =
-        topics.iter().enumerate().map(|(at, it)| *first.entry((&it.name, it.topic_id)).or_insert(at));
-    let places: Vec<usize> = places.collect();
-    let mut is_repeated = BTreeMap::new();
+
+    // For each topic entry, the position of the first entry of the same topic.
+    let mut first_by_topic = BTreeMap::new();
+    let mut first_positions = Vec::with_capacity(topics.len());
+    for (position, topic) in topics.iter().enumerate() {
+        first_positions.push(*first_by_topic.entry((&topic.name, topic.topic_id)).or_insert(position));
+    }
+
+    // Only the first slot of each partition stays, under the first entry of its topic.
+    let mut occurrences = BTreeMap::<_, u32>::new();
     slots.retain_mut(|slot| {
-        slot.topic = places[slot.topic];
-        !*is_repeated.entry((slot.topic, slot.index)).and_modify(|it| *it = true).or_insert(false)
+        slot.topic = first_positions[slot.topic];
+        let count = occurrences.entry((slot.topic, slot.index)).or_default();
+        *count += 1;
+        *count == 1
     });
-    for slot in slots.iter_mut().filter(|it| it.at.is_some() && is_repeated[&(it.topic, it.index)]) {
+
+    // An unknown or unauthorized partition keeps that error.
+    for slot in
+        slots.iter_mut().filter(|slot| slot.at.is_some() && occurrences[&(slot.topic, slot.index)] > 1)
+    {
         let message = "The same partition appears more than once in this request.".to_owned();
         slot.state = State::Failed(ErrorCode::InvalidRecord, Some(message));
     }
