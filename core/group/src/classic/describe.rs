@@ -1,4 +1,4 @@
-//! Read-only views of a classic group.
+//! Read-only views of a classic group: the response to DescribeGroups, and the status for diagnostics.
 
 use bytes::Bytes;
 use minikafka_model::Mono;
@@ -9,16 +9,19 @@ use super::state::{ClassicGroup, ClassicMember};
 use crate::session::wait;
 
 impl ClassicGroup {
+    /// As in Kafka, only a Stable group shows its protocol, subscriptions and assignments. During a rebalance
+    /// they may belong to different generations.
     pub(crate) fn describe(&self) -> DescribedGroup {
-        let protocol = self.protocol.as_deref().filter(|_| self.state == GroupState::Stable);
-        let member = |(id, it): (&String, &ClassicMember)| DescribedMember {
+        let protocol = if self.state == GroupState::Stable { self.protocol.as_deref() } else { None };
+        let member = |(id, member): (&String, &ClassicMember)| DescribedMember {
             member_id: id.clone(),
-            group_instance_id: it.instance_id.clone(),
-            client_id: it.client_id.clone(),
-            client_host: it.client_host.clone(),
-            member_metadata: it.metadata(protocol),
-            member_assignment: if protocol.is_some() { it.assignment.clone() } else { Bytes::new() },
+            group_instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            member_metadata: member.metadata(protocol),
+            member_assignment: if protocol.is_some() { member.assignment.clone() } else { Bytes::new() },
         };
+
         DescribedGroup {
             group_state: self.state.to_string(),
             protocol_type: self.protocol_type.clone(),
@@ -29,15 +32,17 @@ impl ClassicGroup {
     }
 
     pub(crate) fn status(&self, now: Mono, rebalances: Vec<Rebalance>) -> GroupStatus {
-        let member = |(id, it): (&String, &ClassicMember)| MemberStatus {
+        let member = |(id, member): (&String, &ClassicMember)| MemberStatus {
             member_id: id.clone(),
-            instance_id: it.instance_id.clone(),
-            client_id: it.client_id.clone(),
-            client_host: it.client_host.clone(),
-            session_timeout_ms: it.session_timeout_ms.try_into().unwrap_or(0),
-            rebalance_timeout_ms: it.rebalance_timeout_ms.try_into().unwrap_or(0),
-            silent_ms: if it.joining.or(it.syncing).is_some() { 0 } else { it.session.silent_ms(now) },
+            instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            session_timeout_ms: member.session_timeout_ms.try_into().unwrap_or(0),
+            rebalance_timeout_ms: member.rebalance_timeout_ms.try_into().unwrap_or(0),
+            // A member that waits for our response owes no heartbeat.
+            silent_ms: if member.is_parked() { 0 } else { member.session.silent_ms(now) },
         };
+
         GroupStatus {
             group_type: GroupType::Classic,
             state: self.state,
@@ -49,19 +54,24 @@ impl ClassicGroup {
         }
     }
 
+    /// What the current phase of a rebalance, which ends at `deadline`, is waiting for.
     fn waits(&self, deadline: Mono, now: Mono) -> Vec<Wait> {
         if self.initial_delay.is_some() {
             return vec![wait(WaitKind::InitialDelay, None, deadline, now)];
         }
+
         if self.state != GroupState::PreparingRebalance {
-            let missing = self.members.iter().filter(|(_, it)| it.must_sync);
+            let missing = self.members.iter().filter(|(_, member)| member.must_sync);
             return missing.map(|(id, _)| wait(WaitKind::Sync, Some(id), deadline, now)).collect();
         }
-        let missing =
-            self.members.iter().filter(|(_, it)| it.joining.is_none()).map(|(id, _)| (id, &deadline));
-        missing
-            .chain(&self.pending)
-            .map(|(id, until)| wait(WaitKind::Join, Some(id), deadline.min(*until), now))
-            .collect()
+
+        let missing = self.members.iter().filter(|(_, member)| member.joining.is_none());
+        let mut waits: Vec<_> =
+            missing.map(|(id, _)| wait(WaitKind::Join, Some(id), deadline, now)).collect();
+        // A client that was given a member id is awaited only until that id expires.
+        for (id, expires) in &self.pending {
+            waits.push(wait(WaitKind::Join, Some(id), deadline.min(*expires), now));
+        }
+        waits
     }
 }

@@ -1,5 +1,17 @@
-//! JoinGroup.
+//! JoinGroup for a classic group. What the request means depends on its ids:
+//!
+//! | Member id | Instance id | The sender |
+//! |---|---|---|
+//! | Empty | None | Is new. From version 4, it only gets a *pending* id to repeat the request with |
+//! | Pending | None | Is new, and has repeated its request |
+//! | Empty | Unknown | Is a new static member |
+//! | Empty | Known | Is a static member that has restarted, and replaces its former self |
+//! | Known | Its own, or none | Rejoins |
+//!
+//! Most requests start a rebalance and are *parked*: the member keeps the request's ticket, and
+//! `rebalance.rs` responds when the join phase ends.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,19 +47,25 @@ pub(crate) fn normalize_join(
     if request.protocol_type.is_empty() || request.protocols.is_empty() {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
-    let protocols = request.protocols.iter().map(|it| &it.name);
+
+    let protocol_names = request.protocols.iter().map(|protocol| &protocol.name);
     let names =
-        protocols.chain([&caller.client_id, &request.protocol_type]).chain(&request.group_instance_id);
-    if names.map(String::len).max() > Some(MAX_NAME_BYTES)
+        protocol_names.chain([&caller.client_id, &request.protocol_type]).chain(&request.group_instance_id);
+    let longest_name = names.map(String::len).max().unwrap_or(0);
+    if longest_name > MAX_NAME_BYTES
         || request.member_id.len() > MAX_STRING_BYTES
         || request.protocols.len() > MAX_PROTOCOLS
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    op.check_size(request.protocols.iter().map(|it| it.name.len() + it.metadata.len()).sum())?;
+    op.check_size(request.protocols.iter().map(|offer| offer.name.len() + offer.metadata.len()).sum())?;
+
+    // The member keeps its metadata, and a slice would keep the entire buffer alive.
     for protocol in &mut request.protocols {
         protocol.metadata = Bytes::copy_from_slice(&protocol.metadata);
     }
+
+    // Version 0 has no rebalance timeout.
     if request.rebalance_timeout_ms < 0 {
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
@@ -55,19 +73,29 @@ pub(crate) fn normalize_join(
 }
 
 /// Gives the request a new member id. Returns a response if the client must first repeat the request with it.
+///
+/// That keeps a client whose joins time out from adding a member with each retry. A static member need not
+/// repeat, because its instance id identifies the retries.
 pub(crate) fn issue_member_id(
     op: &mut Operation,
     caller: &Caller,
     request: &mut JoinGroupRequest,
 ) -> Option<Response> {
     request.member_id = op.new_member_id(request.group_instance_id.as_ref().unwrap_or(&caller.client_id));
-    (request.group_instance_id.is_none() && caller.version >= MEMBER_ID_REQUIRED).then(|| {
-        Response::Join(JoinGroupResponse {
-            error_code: ErrorCode::MemberIdRequired.code(),
-            member_id: request.member_id.clone(),
-            ..JoinGroupResponse::default()
-        })
-    })
+    if request.group_instance_id.is_some() || caller.version < MEMBER_ID_REQUIRED {
+        return None;
+    }
+
+    Some(Response::Join(JoinGroupResponse {
+        error_code: ErrorCode::MemberIdRequired.code(),
+        member_id: request.member_id.clone(),
+        ..JoinGroupResponse::default()
+    }))
+}
+
+/// The topics in a consumer's subscription for its preferred protocol.
+fn preferred_topics(protocols: &[Protocol]) -> Option<BTreeSet<String>> {
+    subscription_topics(&protocols.first()?.metadata)
 }
 
 impl ClassicMember {
@@ -81,6 +109,7 @@ impl ClassicMember {
 }
 
 impl ClassicGroup {
+    /// Handles a request that has passed [`normalize_join`].
     pub(crate) fn join(
         &mut self,
         op: &mut Operation,
@@ -88,67 +117,105 @@ impl ClassicGroup {
         caller: &Caller,
         mut request: JoinGroupRequest,
     ) -> Reply {
-        let anonymous = request.member_id.is_empty();
-        let replaced = holder(&self.members, request.group_instance_id.as_deref().filter(|_| anonymous));
-        self.admit(op, replaced.as_ref().unwrap_or(&request.member_id), &request)?;
-        if anonymous && let Some(response) = issue_member_id(op, caller, &mut request) {
-            if self.pending.len() == MAX_PENDING_MEMBERS {
-                let earliest = self.pending.values().min().copied();
-                self.pending.retain(|_, expiry| Some(*expiry) != earliest);
-            }
-            self.pending.insert(request.member_id, op.deadline(millis(request.session_timeout_ms)));
+        let needs_id = request.member_id.is_empty();
+        let replaced =
+            if needs_id { holder(&self.members, request.group_instance_id.as_deref()) } else { None };
+        self.enforce_max_size(op, replaced.as_ref().unwrap_or(&request.member_id))?;
+        if !self.supports_protocols(&request) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+
+        if needs_id && let Some(response) = issue_member_id(op, caller, &mut request) {
+            self.add_pending(op, request.member_id, millis(request.session_timeout_ms));
             return Ok(Outcome::Now(response));
         }
         if let Some(old_id) = replaced {
             return self.replace_static(op, ticket, caller, &request, old_id);
         }
-        if anonymous
-            || (request.group_instance_id.is_none() && self.pending.remove(&request.member_id).is_some())
-        {
+
+        let is_dynamic = request.group_instance_id.is_none();
+        let is_new = needs_id || (is_dynamic && self.pending.remove(&request.member_id).is_some());
+        if is_new {
             self.add(op, caller, &request);
-            return self.park_join(op, ticket, &request, RebalanceCause::Joined);
+            self.park_join(op, ticket, &request, RebalanceCause::Joined)
+        } else {
+            self.rejoin(op, ticket, caller, &request)
         }
-        let is_leader = self.is_leader(&request.member_id);
+    }
+
+    /// Handles the request of a known member. It rebalances unless the member has merely lost a response.
+    fn rejoin(
+        &mut self,
+        op: &mut Operation,
+        ticket: Ticket,
+        caller: &Caller,
+        request: &JoinGroupRequest,
+    ) -> Reply {
         let member = identify(&mut self.members, &request.member_id, request.group_instance_id.as_deref())?;
-        let unchanged = member.protocols == request.protocols;
-        // Metadata also changes with the owned partitions, and a failover keeps only the chosen protocol.
-        let topics = |list: &[Protocol]| list.first().and_then(|it| subscription_topics(&it.metadata));
-        let resubscribed =
-            self.protocol_type == PROTOCOL_TYPE && topics(&member.protocols) != topics(&request.protocols);
-        member.update(caller, &request);
+        let is_unchanged = member.protocols == request.protocols;
+        // A change need not be a new subscription: the metadata also lists the owned partitions, and a
+        // failover keeps only the elected protocol. The difference matters only for the recorded cause.
+        let resubscribed = self.protocol_type == PROTOCOL_TYPE
+            && preferred_topics(&member.protocols) != preferred_topics(&request.protocols);
+        member.update(caller, request);
         member.renew(op);
-        // An unchanged member has merely lost its response, but a leader rejoins to assign new partitions.
-        let repeated =
-            self.state == GroupState::CompletingRebalance || (self.state == GroupState::Stable && !is_leader);
-        if unchanged && repeated {
+
+        let is_retry = match self.state {
+            GroupState::CompletingRebalance => is_unchanged,
+            // A leader rejoins unchanged when it has seen new partitions to assign.
+            GroupState::Stable => is_unchanged && !self.is_leader(&request.member_id),
+            _ => false,
+        };
+        if is_retry {
             return Ok(Outcome::Now(Response::Join(self.join_response(&request.member_id))));
         }
+
         let cause = if resubscribed { RebalanceCause::SubscriptionChanged } else { RebalanceCause::Rejoined };
-        self.park_join(op, ticket, &request, cause)
+        self.park_join(op, ticket, request, cause)
     }
 
-    /// Checks the group's size and protocols. `id` is the joiner's current member id, if it has one.
-    fn admit(&mut self, op: &mut Operation, id: &str, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+    /// Refuses a joiner for which `group.max.size` leaves no place, and removes it if it is a member. `id` is
+    /// its current member id, if it has one.
+    ///
+    /// In the join phase only those who have rejoined have a place. A group that was loaded under a lower
+    /// limit thus shrinks to the members that rejoin first.
+    fn enforce_max_size(&mut self, op: &mut Operation, id: &str) -> Result<(), ErrorCode> {
         let limit = op.config.classic_max_size;
-        // During a rebalance only those who have rejoined count, so that an oversized group shrinks.
-        let preparing = self.state == GroupState::PreparingRebalance;
-        let counts = |member: &&ClassicMember| !preparing || member.joining.is_some();
-        if self.members.len() >= limit
-            && self.members.get(id).filter(counts).is_none()
-            && self.members.values().filter(counts).count() >= limit
-        {
-            if self.members.contains_key(id) {
-                self.remove(op, id, RebalanceCause::TooLarge, None);
-                self.rebalance(op);
-            }
-            return Err(ErrorCode::GroupMaxSizeReached);
+        let in_join_phase = self.state == GroupState::PreparingRebalance;
+        let has_place = |member: &ClassicMember| !in_join_phase || member.joining.is_some();
+        let fits = self.members.len() < limit
+            || self.members.get(id).is_some_and(has_place)
+            || self.members.values().filter(|member| has_place(member)).count() < limit;
+        if fits {
+            return Ok(());
         }
-        let compatible = self.members.is_empty()
-            || (request.protocol_type == self.protocol_type
-                && shares_protocol(&request.protocols, self.members.values().map(|it| &it.protocols)));
-        if compatible { Ok(()) } else { Err(ErrorCode::InconsistentGroupProtocol) }
+
+        if self.members.contains_key(id) {
+            self.remove(op, id, RebalanceCause::TooLarge, None);
+            self.rebalance(op);
+        }
+        Err(ErrorCode::GroupMaxSizeReached)
     }
 
+    /// Whether the joiner is the same kind of client as the members, and offers a protocol that all support.
+    fn supports_protocols(&self, request: &JoinGroupRequest) -> bool {
+        let offers = self.members.values().map(|member| &member.protocols);
+        self.members.is_empty()
+            || (request.protocol_type == self.protocol_type && shares_protocol(&request.protocols, offers))
+    }
+
+    /// Remembers an issued id until its client joins with it. At the limit, the ids that expire first go.
+    fn add_pending(&mut self, op: &mut Operation, id: String, timeout: Duration) {
+        if self.pending.len() == MAX_PENDING_MEMBERS {
+            let earliest = self.pending.values().min().copied();
+            self.pending.retain(|_, expiry| Some(*expiry) != earliest);
+        }
+
+        self.pending.insert(id, op.deadline(timeout));
+        debug_assert!(self.pending.len() <= MAX_PENDING_MEMBERS, "the pending member ids are bounded");
+    }
+
+    /// Adds a member, whose request the caller must park. The first one becomes the leader.
     fn add(&mut self, op: &mut Operation, caller: &Caller, request: &JoinGroupRequest) {
         let mut member = ClassicMember {
             instance_id: request.group_instance_id.clone(),
@@ -158,6 +225,7 @@ impl ClassicGroup {
         };
         member.update(caller, request);
         self.members.insert(request.member_id.clone(), member);
+
         self.protocol_type.clone_from(&request.protocol_type);
         self.leader.get_or_insert_with(|| request.member_id.clone());
         if let Some(delay) = &mut self.initial_delay {
@@ -180,18 +248,20 @@ impl ClassicGroup {
         member.update(caller, request);
         member.renew(op);
         self.members.insert(id.clone(), member);
+
         let is_leader = self.is_leader(&old_id);
         if is_leader {
             self.leader = Some(id.clone());
         }
-        // Before the group is stable, the leader may be assigning to the old id (KAFKA-9801). The new id is
-        // stored, or the next coordinator would fence it (KAFKA-10284).
-        if self.state != GroupState::Stable
-            || self.elect_protocol() != self.protocol
-            || self.store(op).is_err()
-        {
+
+        // Before the group is stable, the leader may be assigning to the old id (KAFKA-9801).
+        let keeps_assignment = self.state == GroupState::Stable && self.elect_protocol() == self.protocol;
+        // The new id must be stored, or the next coordinator would fence it (KAFKA-10284).
+        if !keeps_assignment || self.store(op).is_err() {
             return self.park_join(op, ticket, request, RebalanceCause::Rejoined);
         }
+
+        // A stable group would ignore a new assignment, so a leader must not compute one.
         let mut response = self.join_response(id);
         response.skip_assignment = is_leader && caller.version >= SKIP_ASSIGNMENT;
         if is_leader && !response.skip_assignment {
@@ -202,6 +272,8 @@ impl ClassicGroup {
         Ok(Outcome::AfterCommit(Response::Join(response)))
     }
 
+    /// Parks the request in place of any earlier one of its member, and rebalances. If nobody is missing,
+    /// that completes the ticket before this returns.
     fn park_join(
         &mut self,
         op: &mut Operation,
@@ -212,6 +284,8 @@ impl ClassicGroup {
         let member = identify(&mut self.members, &request.member_id, None)?;
         member.fail_parked(op, ErrorCode::RebalanceInProgress);
         member.joining = Some(ticket);
+
+        // To rejoin during a rebalance is its consequence, and is not recorded as another cause.
         if self.state != GroupState::PreparingRebalance || cause == RebalanceCause::Joined {
             op.record_rebalance(self.generation, cause, Some(&request.member_id), request.reason.as_deref());
         }

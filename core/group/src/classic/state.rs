@@ -1,4 +1,10 @@
-//! The state of a classic group, and its record.
+//! The state of a classic group, and the one record of `__consumer_offsets` that stores all of it.
+//!
+//! The record is written when the group becomes Stable or Empty, and when a static member gets a new id.
+//! Sessions, deadlines and *parked* requests, whose responses wait for other members, exist only in memory.
+//!
+//! As in JoinGroup, the *protocol type* is the kind of client, such as `consumer` or `connect`. For
+//! consumers, a *protocol* is an assignor such as `range`, and its *metadata* is the member's subscription.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,13 +27,17 @@ const RECORD_VERSION: i16 = 3;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClassicMember {
+    /// The `group.instance.id` of a static member (KIP-345).
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
+    /// How long the member may be silent.
     pub(crate) session_timeout_ms: i32,
+    /// How long it may take to rejoin: a consumer's `max.poll.interval.ms`.
     pub(crate) rebalance_timeout_ms: i32,
-    /// In order of preference.
+    /// The protocols that it supports, in order of preference.
     pub(crate) protocols: Vec<Protocol>,
+    /// Its part of the last stored assignment. It stays in place during a rebalance.
     pub(crate) assignment: Bytes,
     pub(crate) session: Session,
     /// The parked JoinGroup request.
@@ -47,17 +57,24 @@ impl Instance for ClassicMember {
 }
 
 impl ClassicMember {
+    /// The member's metadata for a protocol. It is empty if the member does not offer that protocol.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
-        let found = self.protocols.iter().find(|it| Some(it.name.as_str()) == protocol);
-        found.map(|it| it.metadata.clone()).unwrap_or_default()
+        let found = self.protocols.iter().find(|offer| Some(offer.name.as_str()) == protocol);
+        found.map(|offer| offer.metadata.clone()).unwrap_or_default()
     }
 
+    pub(super) fn is_parked(&self) -> bool {
+        self.joining.is_some() || self.syncing.is_some()
+    }
+
+    /// Restarts the session timeout. A new member keeps the fixed deadline for its first join instead.
     pub(super) fn renew(&mut self, op: &mut Operation) {
         if !self.is_new {
             self.session = Session::start(op, millis(self.session_timeout_ms));
         }
     }
 
+    /// Responds to the member's parked request, if it has one, with an error.
     pub(crate) fn fail_parked(&mut self, op: &mut Operation, code: ErrorCode) {
         for ticket in self.joining.take().into_iter().chain(self.syncing.take()) {
             op.cx.complete(ticket, Err(code));
@@ -65,7 +82,7 @@ impl ClassicMember {
     }
 }
 
-/// The wait for more members before the first generation (KIP-134).
+/// The wait for more members after the first has joined an Empty group (KIP-134).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InitialDelay {
     /// The delay is not extended beyond this.
@@ -76,19 +93,25 @@ pub(crate) struct InitialDelay {
 
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
+    /// Empty, PreparingRebalance, CompletingRebalance or Stable.
     pub(crate) state: GroupState,
-    /// The wall-clock time of the last state change.
+    /// The wall-clock time of the last state change, in ms. The offsets of an Empty group age from then on.
     pub(crate) state_since: i64,
+    /// Rises at the end of each join phase, which fences the members that missed it.
     pub(crate) generation: i32,
     /// Empty for a group that only stores offsets.
     pub(crate) protocol_type: String,
+    /// The protocol that was elected for this generation.
     pub(crate) protocol: Option<String>,
+    /// The id of the member that computes the assignment.
     pub(crate) leader: Option<String>,
+    /// By member id.
     pub(crate) members: BTreeMap<String, ClassicMember>,
     /// Ids that were issued with MEMBER_ID_REQUIRED (KIP-394), and when they expire.
     pub(crate) pending: BTreeMap<String, Mono>,
     /// The end of the join phase while the group prepares a rebalance, and of the sync phase otherwise.
     pub(crate) deadline: Option<Mono>,
+    /// While this is set, the join phase goes on even if every member has joined.
     pub(crate) initial_delay: Option<InitialDelay>,
 }
 
@@ -105,37 +128,40 @@ pub(crate) fn shares_protocol<'a>(
     !common_protocols(offered, others).is_empty()
 }
 
+/// The names of the `offered` protocols that are in every list of `others`.
 fn common_protocols<'a, 'b>(
     offered: &'a [Protocol],
     others: impl Iterator<Item = &'b Vec<Protocol>>,
 ) -> Vec<&'a String> {
-    let mut names: Vec<_> = offered.iter().map(|it| &it.name).collect();
+    let mut names: Vec<_> = offered.iter().map(|protocol| &protocol.name).collect();
     for protocols in others {
-        names.retain(|name| protocols.iter().any(|it| it.name == **name));
+        names.retain(|name| protocols.iter().any(|protocol| protocol.name == **name));
     }
     names
 }
 
 impl ClassicGroup {
+    /// Rebuilds a stored group. The record has only the elected protocol, so each member supports no other
+    /// until it rejoins.
     pub(crate) fn from_record(record: GroupMetadata) -> ClassicGroup {
-        let name = record.protocol.clone().unwrap_or_default();
-        let member = |it: GroupMember| {
+        let elected = record.protocol.clone().unwrap_or_default();
+        let load_member = |stored: GroupMember| {
+            // Version 0 of the record has no rebalance timeout.
+            let rebalance_timeout_ms =
+                if stored.rebalance_timeout < 0 { stored.session_timeout } else { stored.rebalance_timeout };
             let member = ClassicMember {
-                instance_id: it.group_instance_id,
-                client_id: it.client_id,
-                client_host: it.client_host,
-                session_timeout_ms: it.session_timeout,
-                rebalance_timeout_ms: if it.rebalance_timeout < 0 {
-                    it.session_timeout
-                } else {
-                    it.rebalance_timeout
-                },
-                protocols: vec![Protocol { name: name.clone(), metadata: it.subscription }],
-                assignment: it.assignment,
+                instance_id: stored.group_instance_id,
+                client_id: stored.client_id,
+                client_host: stored.client_host,
+                session_timeout_ms: stored.session_timeout,
+                rebalance_timeout_ms,
+                protocols: vec![Protocol { name: elected.clone(), metadata: stored.subscription }],
+                assignment: stored.assignment,
                 ..ClassicMember::default()
             };
-            (it.member_id, member)
+            (stored.member_id, member)
         };
+
         ClassicGroup {
             state: if record.members.is_empty() { GroupState::Empty } else { GroupState::Stable },
             state_since: record.current_state_timestamp,
@@ -143,29 +169,30 @@ impl ClassicGroup {
             protocol_type: record.protocol_type,
             protocol: record.protocol,
             leader: record.leader,
-            members: record.members.into_iter().map(member).collect(),
+            members: record.members.into_iter().map(load_member).collect(),
             ..ClassicGroup::default()
         }
     }
 
     fn to_record(&self) -> GroupMetadata {
-        let member = |(id, it): (&String, &ClassicMember)| GroupMember {
+        let member_record = |(id, member): (&String, &ClassicMember)| GroupMember {
             member_id: id.clone(),
-            group_instance_id: it.instance_id.clone(),
-            client_id: it.client_id.clone(),
-            client_host: it.client_host.clone(),
-            rebalance_timeout: it.rebalance_timeout_ms,
-            session_timeout: it.session_timeout_ms,
-            subscription: it.metadata(self.protocol.as_deref()),
-            assignment: it.assignment.clone(),
+            group_instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            rebalance_timeout: member.rebalance_timeout_ms,
+            session_timeout: member.session_timeout_ms,
+            subscription: member.metadata(self.protocol.as_deref()),
+            assignment: member.assignment.clone(),
         };
+
         GroupMetadata {
             protocol_type: self.protocol_type.clone(),
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             current_state_timestamp: self.state_since,
-            members: self.members.iter().map(member).collect(),
+            members: self.members.iter().map(member_record).collect(),
         }
     }
 
@@ -173,21 +200,40 @@ impl ClassicGroup {
     pub(crate) fn encode(&self, op: &Operation) -> Result<Bytes, ErrorCode> {
         let value = embedded::encode(&self.to_record(), RECORD_VERSION, false)
             .map_err(|_| ErrorCode::UnknownServerError)?;
-        op.check_size(value.len()).map(|()| value)
+        op.check_size(value.len())?;
+        Ok(value)
     }
 
+    /// Writes the group's record. If that is too large, it fails and writes nothing.
     pub(crate) fn store(&self, op: &mut Operation) -> Result<(), ErrorCode> {
-        self.encode(op).map(|value| op.write_encoded(Key::Group(CLASSIC_GROUP), Ok(Some(value))))
+        let value = self.encode(op)?;
+        op.write_encoded(Key::Group(CLASSIC_GROUP), Ok(Some(value)));
+        Ok(())
     }
 
-    /// Stores a group without members, which is always small enough.
+    /// Makes a group without members Empty, and stores it. Such a record is always small enough.
     pub(crate) fn store_empty(&mut self, op: &mut Operation) {
+        debug_assert!(self.members.is_empty(), "only a group without members becomes Empty");
         self.enter(op, GroupState::Empty);
         let value = embedded::encode(&self.to_record(), RECORD_VERSION, false);
         op.write_encoded(Key::Group(CLASSIC_GROUP), value.map(Some));
     }
 
+    /// Changes the state. A new group goes from Empty to Empty, which sets the time.
     pub(super) fn enter(&mut self, op: &Operation, state: GroupState) {
+        use GroupState::{CompletingRebalance, Empty, PreparingRebalance, Stable};
+        debug_assert!(
+            matches!(
+                (self.state, state),
+                (Empty | CompletingRebalance | Stable, PreparingRebalance)
+                    | (PreparingRebalance, CompletingRebalance)
+                    | (CompletingRebalance, Stable)
+                    | (Empty | PreparingRebalance, Empty)
+            ),
+            "a classic group never goes from {} to {state}",
+            self.state
+        );
+
         self.state = state;
         self.state_since = op.cx.now.wall.0;
     }
@@ -196,26 +242,33 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(id)
     }
 
+    /// How long each phase of a rebalance may take: as long as the slowest member has asked for.
     pub(super) fn rebalance_timeout(&self) -> Duration {
-        millis(self.members.values().map(|it| it.rebalance_timeout_ms).max().unwrap_or(0))
+        millis(self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0))
     }
 
-    /// Each member votes for its most preferred protocol among those that all members support.
+    /// Each member votes for its most preferred protocol among those that all members support. A tie goes
+    /// to the name that sorts last. Returns `None` without members, or without a common protocol.
     pub(crate) fn elect_protocol(&self) -> Option<String> {
-        let lists = || self.members.values().map(|it| &it.protocols);
-        let candidates = common_protocols(lists().next()?, lists());
+        let offers = || self.members.values().map(|member| &member.protocols);
+        let candidates = common_protocols(offers().next()?, offers());
+
         let mut votes = BTreeMap::<&String, usize>::new();
-        for choice in lists().filter_map(|list| list.iter().find(|it| candidates.contains(&&it.name))) {
-            *votes.entry(&choice.name).or_default() += 1;
+        for offered in offers() {
+            if let Some(choice) = offered.iter().find(|protocol| candidates.contains(&&protocol.name)) {
+                *votes.entry(&choice.name).or_default() += 1;
+            }
         }
         votes.into_iter().max_by_key(|(_, count)| *count).map(|(name, _)| name.clone())
     }
 
-    /// Returns the topics that the members subscribe to, or `None` if that is unknown.
+    /// Returns the topics that the members subscribe to. That is unknown (`None`) if they are not consumers,
+    /// or if one has no readable subscription for the elected protocol.
     pub(crate) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         if !self.members.is_empty() && self.protocol_type != PROTOCOL_TYPE {
             return None;
         }
+
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
             topics.extend(subscription_topics(&member.metadata(self.protocol.as_deref()))?);
