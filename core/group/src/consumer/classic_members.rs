@@ -1,5 +1,13 @@
 //! Serves the classic protocol to members of a consumer group during a migration. Each one sees its member
 //! epoch as the generation, and is never the leader.
+//!
+//! Three requests share the work of one ConsumerGroupHeartbeat, and none waits for another member:
+//!
+//! 1. Heartbeat fails with REBALANCE_IN_PROGRESS when the member can get closer to its target assignment.
+//! 2. JoinGroup reports the partitions that the member owns, and moves it one step.
+//! 3. SyncGroup returns the partitions that it has after that step.
+//!
+//! A member that does not send the next of these within its rebalance timeout is removed.
 
 use minikafka_coordinator::Outcome;
 use minikafka_model::ErrorCode;
@@ -19,26 +27,17 @@ use crate::operation::{Operation, Reply};
 use crate::session::{holder, identify};
 
 impl ConsumerGroup {
+    /// Adds or updates a classic member, and moves it towards its target. The request has passed
+    /// `normalize_join`, so it offers at least one protocol.
     pub(crate) fn classic_join(
         &mut self,
         op: &mut Operation,
         caller: &Caller,
         mut request: JoinGroupRequest,
     ) -> Reply {
-        let others =
-            self.members.values().filter_map(|it| Some(&it.metadata.classic.as_ref()?.supported_protocols));
-        if !op.config.may_upgrade && !op.config.may_downgrade {
-            return Err(ErrorCode::InconsistentGroupProtocol);
-        }
-        let is_member = self.members.contains_key(&request.member_id)
-            || holder(&self.members, request.group_instance_id.as_deref()).is_some();
-        if !is_member && self.members.len() >= op.config.consumer_max_size {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
-        if request.protocol_type != PROTOCOL_TYPE || !shares_protocol(&request.protocols, others) {
-            return Err(ErrorCode::InconsistentGroupProtocol);
-        }
+        self.admit_classic(op, &request)?;
 
+        // Issued ids are not remembered: like any other here, a dynamic member may join with an unknown id.
         let mut replaced = None;
         if request.member_id.is_empty() {
             if let Some(response) = issue_member_id(op, caller, &mut request) {
@@ -66,10 +65,14 @@ impl ConsumerGroup {
                 supported_protocols: request.protocols,
             }),
         };
+
         let id = request.member_id;
         let resubscribed = self.upsert(op, &id, replaced.as_deref(), metadata)?;
         self.update_target(op);
-        self.reconcile(op, &id, Some(&from_names(&subscription.owned_partitions, op.cx.image)), resubscribed);
+        let owned = from_names(&subscription.owned_partitions, op.cx.image);
+        self.reconcile(op, &id, Some(&owned), resubscribed);
+
+        // The rebalance timeout starts again, now for the SyncGroup.
         let member = identify(&mut self.members, &id, None)?;
         member.renew(op);
         member.deadline = None;
@@ -81,6 +84,28 @@ impl ConsumerGroup {
             member_id: id,
             ..JoinGroupResponse::default()
         })))
+    }
+
+    /// Checks the migration policy, the group's size, and that the classic members keep a common protocol,
+    /// which they need after a downgrade.
+    fn admit_classic(&self, op: &Operation, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+        let may_migrate = op.config.may_upgrade || op.config.may_downgrade;
+        if !may_migrate {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+
+        let is_member = self.members.contains_key(&request.member_id)
+            || holder(&self.members, request.group_instance_id.as_deref()).is_some();
+        if !is_member && self.members.len() >= op.config.consumer_max_size {
+            return Err(ErrorCode::GroupMaxSizeReached);
+        }
+
+        let classic_members = self.members.values().filter_map(|member| member.metadata.classic.as_ref());
+        let offers = classic_members.map(|classic| &classic.supported_protocols);
+        if request.protocol_type != PROTOCOL_TYPE || !shares_protocol(&request.protocols, offers) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        Ok(())
     }
 
     /// Checks that the sender is a classic member at this epoch, and renews its session.
@@ -102,6 +127,7 @@ impl ConsumerGroup {
         Ok(member)
     }
 
+    /// Returns the member's assigned partitions, or makes it rejoin if there is a newer target by now.
     pub(crate) fn classic_sync(&mut self, op: &mut Operation, request: SyncGroupRequest) -> Reply {
         let outdated = request.generation_id < self.assignment_epoch;
         let member = self.classic_member(
@@ -110,16 +136,21 @@ impl ConsumerGroup {
             request.group_instance_id.as_deref(),
             request.generation_id,
         )?;
-        let mut protocols = member.metadata.classic.iter().flat_map(|it| &it.supported_protocols);
-        if request.protocol_type.as_ref().is_some_and(|it| it != PROTOCOL_TYPE)
-            || request.protocol_name.as_ref().is_some_and(|name| protocols.all(|it| it.name != *name))
-        {
+
+        let mut offers = member.metadata.classic.iter().flat_map(|classic| &classic.supported_protocols);
+        let is_consumer = request.protocol_type.as_ref().is_none_or(|sent| sent == PROTOCOL_TYPE);
+        let is_offered =
+            request.protocol_name.as_ref().is_none_or(|name| offers.any(|offer| offer.name == *name));
+        if !is_consumer || !is_offered {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // A cooperative member learns from this response what it must revoke.
+
+        // A cooperative member stays at its old epoch until it has revoked, and learns only from this
+        // response what to revoke.
         if outdated && member.progress.revoking.is_empty() {
             return Err(ErrorCode::RebalanceInProgress);
         }
+
         member.deadline = None;
         Ok(Outcome::AfterCommit(Response::Sync(SyncGroupResponse {
             protocol_type: request.protocol_type,
@@ -140,11 +171,16 @@ impl ConsumerGroup {
             request.generation_id,
         )?;
         self.update_target(op);
+
         let member = identify(&mut self.members, &request.member_id, None)?;
         let progress = &member.progress;
-        let released = progress.incomplete
-            && member.target.iter().all(|it| progress.assigned.contains_key(it) || !self.held.contains(it));
-        if progress.epoch < self.assignment_epoch || !progress.revoking.is_empty() || released {
+        let is_behind = progress.epoch < self.assignment_epoch;
+        let must_revoke = !progress.revoking.is_empty();
+        // It rejoins once for all the partitions that it waits for, when the last of them is free.
+        let is_available =
+            |partition| progress.assigned.contains_key(partition) || !self.held.contains(partition);
+        let can_complete = progress.incomplete && member.target.iter().all(is_available);
+        if is_behind || must_revoke || can_complete {
             member.start_deadline(op);
             return Err(ErrorCode::RebalanceInProgress);
         }

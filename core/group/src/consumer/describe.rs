@@ -1,10 +1,12 @@
-//! Read-only views of a consumer group.
+//! Read-only views of a consumer group: ConsumerGroupDescribe, and the status for diagnostics.
 
 use std::collections::BTreeSet;
 
 use minikafka_metadata::Image;
 use minikafka_model::Mono;
-use minikafka_model::group::{GroupStatus, GroupType, MemberStatus, Rebalance, WaitKind, listing_order};
+use minikafka_model::group::{
+    GroupStatus, GroupType, MemberStatus, Rebalance, Wait, WaitKind, listing_order,
+};
 use minikafka_wire::consumer_group_describe::{Assignment, DescribedGroup, DescribedMember, TopicPartitions};
 
 use super::member::{Member, STATIC_LEAVE};
@@ -13,32 +15,38 @@ use super::state::ConsumerGroup;
 use crate::config::GroupConfig;
 use crate::session::wait;
 
+/// The values of `MemberType` in the response (KIP-1099).
+const CLASSIC_MEMBER: i8 = 0;
+const CONSUMER_MEMBER: i8 = 1;
+
 impl ConsumerGroup {
+    /// Lists the members in Kafka's order. A member's assignment includes what it has yet to revoke.
     pub(crate) fn describe(&self, config: &GroupConfig, image: &Image) -> DescribedGroup {
         let assignment = |topics| Assignment {
             topic_partitions: named(topics, image)
-                .map(|(topic_name, it)| TopicPartitions {
-                    topic_id: it.topic_id,
+                .map(|(topic_name, topic)| TopicPartitions {
+                    topic_id: topic.topic_id,
                     topic_name,
-                    partitions: it.partitions,
+                    partitions: topic.partitions,
                 })
                 .collect(),
         };
-        let member = |(id, it): (&String, &Member)| DescribedMember {
+
+        let member = |(id, member): (&String, &Member)| DescribedMember {
             member_id: id.clone(),
-            instance_id: it.metadata.instance_id.clone(),
-            rack_id: it.metadata.rack_id.clone(),
-            member_epoch: it.progress.epoch,
-            client_id: it.metadata.client_id.clone(),
-            client_host: it.metadata.client_host.clone(),
-            subscribed_topic_names: it.metadata.subscribed_topic_names.clone(),
-            subscribed_topic_regex: it.metadata.subscribed_topic_regex.clone(),
-            assignment: assignment(by_id(it.progress.held().collect::<BTreeSet<_>>())),
-            target_assignment: assignment(by_id(&it.target)),
-            member_type: i8::from(!it.is_classic()),
+            instance_id: member.metadata.instance_id.clone(),
+            rack_id: member.metadata.rack_id.clone(),
+            member_epoch: member.progress.epoch,
+            client_id: member.metadata.client_id.clone(),
+            client_host: member.metadata.client_host.clone(),
+            subscribed_topic_names: member.metadata.subscribed_topic_names.clone(),
+            subscribed_topic_regex: member.metadata.subscribed_topic_regex.clone(),
+            assignment: assignment(by_id(member.progress.held().collect::<BTreeSet<_>>())),
+            target_assignment: assignment(by_id(&member.target)),
+            member_type: if member.is_classic() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
         };
         let mut members: Vec<_> = self.members.iter().map(member).collect();
-        members.sort_by_cached_key(|it| listing_order(&it.member_id));
+        members.sort_by_cached_key(|member| listing_order(&member.member_id));
 
         DescribedGroup {
             group_state: self.state().to_string(),
@@ -51,31 +59,44 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn status(&self, now: Mono, rebalances: Vec<Rebalance>) -> GroupStatus {
-        let member = |(id, it): (&String, &Member)| MemberStatus {
+        let member = |(id, member): (&String, &Member)| MemberStatus {
             member_id: id.clone(),
-            instance_id: it.metadata.instance_id.clone(),
-            client_id: it.metadata.client_id.clone(),
-            client_host: it.metadata.client_host.clone(),
-            session_timeout_ms: it.session.timeout_ms(),
-            rebalance_timeout_ms: it.metadata.rebalance_timeout_ms.try_into().unwrap_or(0),
-            silent_ms: it.session.silent_ms(now),
+            instance_id: member.metadata.instance_id.clone(),
+            client_id: member.metadata.client_id.clone(),
+            client_host: member.metadata.client_host.clone(),
+            session_timeout_ms: member.session.timeout_ms(),
+            rebalance_timeout_ms: member.metadata.rebalance_timeout_ms.try_into().unwrap_or(0),
+            silent_ms: member.session.silent_ms(now),
         };
-        let delayed = self.epoch > self.assignment_epoch && now < self.next_assignment;
-        let interval = delayed.then(|| wait(WaitKind::AssignmentInterval, None, self.next_assignment, now));
-        let awaited = self.members.iter().filter_map(|(id, it)| {
-            Some(wait(self.awaited_from(it)?, Some(id), it.deadline.unwrap_or(it.session.expires), now))
-        });
+
         GroupStatus {
             group_type: GroupType::Consumer,
             state: self.state(),
             epoch: self.epoch,
             leader: None,
             members: self.members.iter().map(member).collect(),
-            waits: interval.into_iter().chain(awaited).collect(),
+            waits: self.waits(now),
             rebalances,
         }
     }
 
+    /// What the group waits for, and for how long at most.
+    fn waits(&self, now: Mono) -> Vec<Wait> {
+        let mut waits = Vec::new();
+        if self.epoch > self.assignment_epoch && now < self.next_assignment {
+            waits.push(wait(WaitKind::AssignmentInterval, None, self.next_assignment, now));
+        }
+
+        for (id, member) in &self.members {
+            if let Some(kind) = self.awaited_from(member) {
+                waits.push(wait(kind, Some(id), member.deadline.unwrap_or(member.session.expires), now));
+            }
+        }
+        waits
+    }
+
+    /// What a member must do: return, revoke, or come for a newer epoch or a free partition of its target.
+    /// Nothing is awaited from one whose missing partitions are all held by others.
     fn awaited_from(&self, member: &Member) -> Option<WaitKind> {
         if member.progress.epoch == STATIC_LEAVE {
             Some(WaitKind::StaticReturn)

@@ -1,4 +1,13 @@
-//! ConsumerGroupHeartbeat, and the fencing of offset requests by member epoch.
+//! ConsumerGroupHeartbeat (KIP-848), with which a member joins, stays in and leaves a consumer group.
+//!
+//! | Member epoch | The sender |
+//! |---|---|
+//! | 0 (`JOIN`) | Joins, or rejoins after it was fenced. It owns no partitions |
+//! | Above 0 | Stays, and may report a new subscription or the partitions that it owns |
+//! | -1 (`LEAVE`) | Leaves |
+//! | -2 (`STATIC_LEAVE`) | Is static and restarts. Its partitions are kept until its session expires |
+//!
+//! Both sides leave out what has not changed: most fields of the request, and the response's assignment.
 
 use minikafka_model::config::GroupKey;
 use minikafka_model::group::RebalanceCause;
@@ -7,7 +16,6 @@ use minikafka_wire::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
 };
 use minikafka_wire::consumer_offsets::MemberMetadata;
-use minikafka_wire::offset_commit::OffsetCommitRequest;
 
 use super::member::{JOIN, LEAVE, Member, Progress, STATIC_LEAVE};
 use super::partitions::{Partitions, by_id, from_ids};
@@ -18,8 +26,11 @@ use crate::message::{Caller, Rejection};
 use crate::operation::Operation;
 use crate::session::{holder, identify};
 
-/// The first version of OffsetCommit that carries a member epoch.
-const COMMIT_WITH_EPOCH: i16 = 9;
+/// The first version in which a joining client chooses its own member id (KIP-1082).
+const CLIENT_CHOOSES_ID: i16 = 1;
+
+/// The rebalance timeout of a request that leaves it as it is.
+const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// Runs the checks that do not depend on the group.
 pub(crate) fn validate_heartbeat(
@@ -30,6 +41,7 @@ pub(crate) fn validate_heartbeat(
     if let Some(problem) = malformed(caller, request) {
         return Err((ErrorCode::InvalidRequest, problem.to_owned()));
     }
+
     let mut names = [&request.member_id, &caller.client_id]
         .into_iter()
         .chain(&request.instance_id)
@@ -42,8 +54,9 @@ pub(crate) fn validate_heartbeat(
             format!("Names can't be longer than {MAX_NAME_BYTES} bytes."),
         ));
     }
+
     if let Some(name) = &request.server_assignor {
-        let supported: Vec<_> = op.config.assignors.iter().map(|it| it.name()).collect();
+        let supported: Vec<_> = op.config.assignors.iter().map(|assignor| assignor.name()).collect();
         if !supported.contains(&name.as_str()) {
             let text = format!(
                 "ServerAssignor {name} is not supported. Supported assignors: {}.",
@@ -52,26 +65,32 @@ pub(crate) fn validate_heartbeat(
             return Err((ErrorCode::UnsupportedAssignor, text));
         }
     }
-    request
-        .subscribed_topic_regex
-        .iter()
-        .filter(|it| !it.is_empty())
-        .try_for_each(|regex| compile(regex).map(drop))
+
+    // An empty expression ends the subscription by pattern.
+    if let Some(regex) = &request.subscribed_topic_regex
+        && !regex.is_empty()
+    {
+        compile(regex)?;
+    }
+    Ok(())
 }
 
+/// Kafka's message for the first field that is missing or invalid, if there is one.
 fn malformed(caller: &Caller, request: &Request) -> Option<&'static str> {
-    let blank = |text: &Option<String>| text.as_ref().is_some_and(|it| it.trim().is_empty());
+    let blank = |field: &Option<String>| field.as_ref().is_some_and(|text| text.trim().is_empty());
+    let must_have_id = caller.version >= CLIENT_CHOOSES_ID || request.member_epoch != JOIN;
+
     Some(match request.member_epoch {
-        epoch if request.member_id.trim().is_empty() && (caller.version >= 1 || epoch != JOIN) => {
-            "MemberId can't be empty."
-        }
+        _ if must_have_id && request.member_id.trim().is_empty() => "MemberId can't be empty.",
         _ if blank(&request.instance_id) => "InstanceId can't be empty.",
         _ if blank(&request.rack_id) => "RackId can't be empty.",
-        JOIN if request.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
-        JOIN if request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty()) => {
+        JOIN if request.rebalance_timeout_ms == TIMEOUT_UNCHANGED => {
+            "RebalanceTimeoutMs must be provided in first request."
+        }
+        JOIN if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) => {
             "TopicPartitions must be empty when (re-)joining."
         }
-        JOIN if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
+        JOIN if !has_subscription(request) => {
             "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
         }
         STATIC_LEAVE if request.instance_id.is_none() => "InstanceId can't be null.",
@@ -80,7 +99,18 @@ fn malformed(caller: &Caller, request: &Request) -> Option<&'static str> {
     })
 }
 
-/// Applies the fields that a heartbeat sets.
+fn has_subscription(request: &Request) -> bool {
+    request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some()
+}
+
+/// A client sends all fields when it joins and after an error, when it may have missed an assignment.
+fn is_full_request(request: &Request) -> bool {
+    request.rebalance_timeout_ms != TIMEOUT_UNCHANGED
+        && request.topic_partitions.is_some()
+        && has_subscription(request)
+}
+
+/// Applies the fields that a heartbeat sets. A member that used the classic protocol no longer does.
 fn updated(old: MemberMetadata, caller: &Caller, request: Request) -> MemberMetadata {
     MemberMetadata {
         instance_id: request.instance_id.or(old.instance_id),
@@ -91,7 +121,7 @@ fn updated(old: MemberMetadata, caller: &Caller, request: Request) -> MemberMeta
         subscribed_topic_regex: Some(
             request.subscribed_topic_regex.or(old.subscribed_topic_regex).unwrap_or_default(),
         ),
-        rebalance_timeout_ms: if request.rebalance_timeout_ms == -1 {
+        rebalance_timeout_ms: if request.rebalance_timeout_ms == TIMEOUT_UNCHANGED {
             old.rebalance_timeout_ms
         } else {
             request.rebalance_timeout_ms
@@ -102,6 +132,7 @@ fn updated(old: MemberMetadata, caller: &Caller, request: Request) -> MemberMeta
 }
 
 impl ConsumerGroup {
+    /// Handles a request that has passed [`validate_heartbeat`], so only a join of version 0 lacks an id.
     pub(crate) fn heartbeat(
         &mut self,
         op: &mut Operation,
@@ -111,6 +142,7 @@ impl ConsumerGroup {
         if request.member_id.is_empty() {
             request.member_id = Uuid(op.rng.u128(..)).to_string();
         }
+
         let id = request.member_id.clone();
         let instance = request.instance_id.clone();
         let epoch = request.member_epoch;
@@ -118,6 +150,7 @@ impl ConsumerGroup {
             LEAVE | STATIC_LEAVE => self.leave_by_heartbeat(op, &request),
             _ => self.update_member(op, &id, caller, request),
         };
+
         let response =
             result.map_err(|code| (code, self.error_message(op, code, &id, instance.as_deref(), epoch)))?;
         Ok(Response { member_id: Some(id), ..response })
@@ -157,6 +190,7 @@ impl ConsumerGroup {
                 "The consumer group has reached its maximum capacity of {} members.",
                 op.config.consumer_max_size
             ),
+            // What remains is a member whose record could not be stored.
             _ => format!(
                 "The subscription exceeds max.message.bytes of the offsets topic ({}).",
                 op.cx.max_batch_bytes
@@ -164,9 +198,12 @@ impl ConsumerGroup {
         }
     }
 
+    /// Removes a member, or keeps the assignment of a static one for its return, without a rebalance.
     fn leave_by_heartbeat(&mut self, op: &mut Operation, request: &Request) -> Result<Response, ErrorCode> {
         let member = identify(&mut self.members, &request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch == STATIC_LEAVE {
+            // What it was revoking becomes free. The rest counts as assigned at the epoch with which it will
+            // join again.
             let kept = Progress::stable(JOIN, &member.progress.assigned.keys().copied().collect());
             self.set_progress(op, &request.member_id, Progress { epoch: STATIC_LEAVE, ..kept });
         } else {
@@ -176,6 +213,8 @@ impl ConsumerGroup {
         Ok(Response { member_epoch: request.member_epoch, ..Response::default() })
     }
 
+    /// Handles the heartbeat of a member that joins or stays: stores what it has changed, computes a new
+    /// target assignment if one is due, and moves the member one step towards its target.
     fn update_member(
         &mut self,
         op: &mut Operation,
@@ -185,26 +224,31 @@ impl ConsumerGroup {
     ) -> Result<Response, ErrorCode> {
         let owned = request.topic_partitions.as_deref().map(from_ids);
         let replaced = self.admit(&request, owned.as_ref())?;
-        // A client sends all fields after an error, when it may have missed an assignment.
-        let full = request.rebalance_timeout_ms != -1
-            && owned.is_some()
-            && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some());
         let old = self.members.get(replaced.as_deref().unwrap_or(id));
-        let behind = old.is_some_and(|it| it.progress.epoch != request.member_epoch);
-        let metadata = updated(old.map(|it| it.metadata.clone()).unwrap_or_default(), caller, request);
+        let is_behind = old.is_some_and(|member| member.progress.epoch != request.member_epoch);
+        let may_lack_assignment = is_behind || is_full_request(&request);
+
+        let old_metadata = old.map(|member| member.metadata.clone()).unwrap_or_default();
+        let metadata = updated(old_metadata, caller, request);
         let resubscribed = self.upsert(op, id, replaced.as_deref(), metadata)?;
         if let Some(requester) = &caller.requester {
             self.authorize_pattern(id, requester);
         }
+
         self.update_target(op);
-        let changed = self.reconcile(op, id, owned.as_ref(), resubscribed);
+        let assignment_changed = self.reconcile(op, id, owned.as_ref(), resubscribed);
+
         let member = identify(&mut self.members, id, None)?;
         member.renew(op);
-        let assignment = || Assignment { topic_partitions: by_id(member.progress.assigned.keys()) };
+        let assignment = if assignment_changed || may_lack_assignment {
+            Some(Assignment { topic_partitions: by_id(member.progress.assigned.keys()) })
+        } else {
+            None
+        };
         Ok(Response {
             member_epoch: member.progress.epoch,
             heartbeat_interval_ms: op.setting(&GroupKey::HEARTBEAT_INTERVAL).as_millis() as i32,
-            assignment: (full || behind || changed).then(assignment),
+            assignment,
             ..Response::default()
         })
     }
@@ -215,50 +259,21 @@ impl ConsumerGroup {
         let instance = request.instance_id.as_deref();
         if epoch == JOIN {
             let replaced = holder(&self.members, instance);
-            // Classic static members do not announce that they leave.
-            let present = |member: &Member| member.progress.epoch != STATIC_LEAVE && !member.is_classic();
-            if replaced.as_ref().is_some_and(|id| present(&self.members[id])) {
+            // The holder of the instance id must have left. A classic one does not announce that, so it can
+            // always be replaced.
+            let is_present = |member: &Member| member.progress.epoch != STATIC_LEAVE && !member.is_classic();
+            if replaced.as_ref().is_some_and(|id| is_present(&self.members[id])) {
                 return Err(ErrorCode::UnreleasedInstanceId);
             }
             return Ok(replaced);
         }
+
+        // A member repeats its previous epoch if the response with the new one was lost. That is safe as long
+        // as it owns nothing that may have gone to another member.
         let progress = &identify(&mut self.members, &request.member_id, instance)?.progress;
         let lost_response = epoch == progress.previous_epoch
-            && owned.is_some_and(|owned| owned.iter().all(|it| progress.assigned.contains_key(it)));
+            && owned
+                .is_some_and(|owned| owned.iter().all(|partition| progress.assigned.contains_key(partition)));
         if epoch == progress.epoch || lost_response { Ok(None) } else { Err(ErrorCode::FencedMemberEpoch) }
-    }
-
-    /// An older epoch may commit the partitions that the member has held ever since that epoch (KIP-1251).
-    pub(crate) fn check_commit(
-        &self,
-        caller: &Caller,
-        request: &OffsetCommitRequest,
-    ) -> Result<(), ErrorCode> {
-        let member = self.members.get(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if !member.is_classic() && caller.version < COMMIT_WITH_EPOCH {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        let epoch = request.generation_id_or_member_epoch;
-        let progress = &member.progress;
-        let held = |it| {
-            progress.assigned.get(&it).or(progress.revoking.get(&it)).is_some_and(|since| *since <= epoch)
-        };
-        let mut partitions = request
-            .topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index)));
-        if epoch < progress.epoch && partitions.all(held) {
-            return Ok(());
-        }
-        self.check_epoch(&request.member_id, epoch)
-    }
-
-    pub(crate) fn check_epoch(&self, id: &str, epoch: i32) -> Result<(), ErrorCode> {
-        match self.members.get(id) {
-            None => Err(ErrorCode::UnknownMemberId),
-            Some(member) if member.progress.epoch == epoch => Ok(()),
-            Some(member) if member.is_classic() => Err(ErrorCode::IllegalGeneration),
-            Some(_) => Err(ErrorCode::StaleMemberEpoch),
-        }
     }
 }

@@ -1,4 +1,11 @@
-//! A member of a consumer group, and its records.
+//! A member of a consumer group (KIP-848). It has three parts, which change at different times and have one
+//! record each in `__consumer_offsets`:
+//!
+//! | Part | Record | Content |
+//! |---|---|---|
+//! | `metadata` | `MEMBER` | What the client has sent: its subscription and settings |
+//! | `target` | `TARGET` | The partitions that the assignor wants it to have |
+//! | `progress` | `CURRENT` | Its epoch and the partitions that it has now: Kafka's "current assignment" |
 
 use std::collections::BTreeMap;
 
@@ -16,14 +23,18 @@ use crate::operation::Operation;
 use crate::record::{CURRENT, Key, MEMBER, TARGET};
 use crate::session::{Instance, Session};
 
-/// The member epochs with which a member joins, leaves, and leaves but keeps its partitions.
+/// The member epoch with which a member joins.
 pub(super) const JOIN: i32 = 0;
+/// The member epoch with which it leaves.
 pub(super) const LEAVE: i32 = -1;
+/// The member epoch with which a static member leaves but keeps its partitions. It has it until it returns.
 pub(super) const STATIC_LEAVE: i32 = -2;
 
-/// The values of a record's `State` field.
+/// The `State` in the record of a member that has reached its target.
 const STABLE: i8 = 0;
+/// The member must revoke partitions.
 const UNREVOKED: i8 = 1;
+/// The member waits for others to revoke partitions.
 const UNRELEASED: i8 = 2;
 
 /// Partitions with the member epoch at which each was assigned.
@@ -32,8 +43,11 @@ pub(super) type Held = BTreeMap<Partition, i32>;
 /// A member's progress towards its target assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
+    /// The member epoch: that of the last target for which the member had nothing left to revoke.
     pub(super) epoch: i32,
+    /// The epoch before the last step, which the client still sends if it has lost the response.
     pub(super) previous_epoch: i32,
+    /// The partitions that the member may read.
     pub(super) assigned: Held,
     /// Partitions that the member must give up before its epoch advances.
     pub(super) revoking: Held,
@@ -48,28 +62,40 @@ impl Progress {
         Progress { epoch, previous_epoch: epoch, assigned, ..Progress::default() }
     }
 
+    /// Whether the member has exactly its target of this assignment epoch.
     pub(super) fn is_stable_at(&self, epoch: i32) -> bool {
         self.epoch == epoch && self.revoking.is_empty() && !self.incomplete
     }
 
+    /// The partitions that the member may still be reading, and that no other can be given.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Partition> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
+    /// The member epoch at which a held partition was assigned.
+    pub(super) fn held_since(&self, partition: &Partition) -> Option<i32> {
+        self.assigned.get(partition).or(self.revoking.get(partition)).copied()
+    }
+
+    pub(super) fn holds(&self, partition: &Partition) -> bool {
+        self.held_since(partition).is_some()
+    }
+
     pub(crate) fn from_record(record: &CurrentAssignment) -> Progress {
+        // A record from before KIP-1251 has no epoch per partition. The member's own takes its place, unless
+        // that is the negative one of a static member that has left.
+        let default_epoch = record.member_epoch.max(JOIN);
         let held = |topics: &[HeldPartitions]| {
             let mut held = Held::new();
             for topic in topics {
                 let mut epochs = topic.assignment_epochs.iter().flatten().copied();
                 for index in &topic.partitions {
-                    held.insert(
-                        (topic.topic_id, *index),
-                        epochs.next().unwrap_or(record.member_epoch.max(0)),
-                    );
+                    held.insert((topic.topic_id, *index), epochs.next().unwrap_or(default_epoch));
                 }
             }
             held
         };
+
         Progress {
             epoch: record.member_epoch,
             previous_epoch: record.previous_member_epoch,
@@ -87,14 +113,18 @@ impl Progress {
             };
             by_id(held.keys()).into_iter().map(topic).collect()
         };
+        let state = if !self.revoking.is_empty() {
+            UNREVOKED
+        } else if self.incomplete {
+            UNRELEASED
+        } else {
+            STABLE
+        };
+
         CurrentAssignment {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
-            state: match (self.revoking.is_empty(), self.incomplete) {
-                (false, _) => UNREVOKED,
-                (true, true) => UNRELEASED,
-                (true, false) => STABLE,
-            },
+            state,
             assigned_partitions: topics(&self.assigned),
             partitions_pending_revocation: topics(&self.revoking),
         }
@@ -104,6 +134,7 @@ impl Progress {
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) metadata: MemberMetadata,
+    /// Its part of the target assignment, as of the group's assignment epoch.
     pub(crate) target: Partitions,
     pub(crate) progress: Progress,
     pub(crate) session: Session,
@@ -118,14 +149,17 @@ impl Instance for Member {
 }
 
 impl Member {
+    /// Whether the member still uses JoinGroup and SyncGroup, in a group that is migrating.
     pub(crate) fn is_classic(&self) -> bool {
         self.metadata.classic.is_some()
     }
 
+    /// The expression that it subscribes with. The record has an empty one for none.
     pub(super) fn regex(&self) -> Option<&String> {
         self.metadata.subscribed_topic_regex.as_ref().filter(|regex| !regex.is_empty())
     }
 
+    /// Restarts the session timeout. A classic member chooses its own, and the others have the group's.
     pub(super) fn renew(&mut self, op: &mut Operation) {
         let timeout = match &self.metadata.classic {
             Some(classic) => millis(classic.session_timeout_ms),
@@ -139,6 +173,7 @@ impl Member {
         self.deadline.get_or_insert_with(|| op.deadline(millis(self.metadata.rebalance_timeout_ms)));
     }
 
+    /// Writes all three of the member's records.
     pub(super) fn store(&self, op: &mut Operation, id: &str) {
         op.write(Key::Item(MEMBER, id), &self.metadata);
         self.store_target(op, id);
@@ -148,7 +183,9 @@ impl Member {
     /// An upper bound on the size of the values that [`Member::store`] writes for a stable member.
     pub(crate) fn stored_bytes(&self) -> Option<usize> {
         let metadata = embedded::encode(&self.metadata, 0, true).ok()?;
-        Some(metadata.len() + 2 * embedded::encode(&self.progress.to_record(), 0, true).ok()?.len())
+        let progress = embedded::encode(&self.progress.to_record(), 0, true).ok()?;
+        // The target lists the same partitions as the progress, without their epochs.
+        Some(metadata.len() + 2 * progress.len())
     }
 
     pub(super) fn store_target(&self, op: &mut Operation, id: &str) {
@@ -161,7 +198,8 @@ impl Member {
         }
     }
 
-    /// Encodes partitions as an assignment, in the version of a classic member's subscription.
+    /// Encodes partitions as the leader of a classic group would. It uses the version of the member's
+    /// subscription, which the client is sure to read. Returns `None` without such a subscription.
     pub(crate) fn classic_assignment<'a>(
         &self,
         partitions: impl Iterator<Item = &'a Partition>,
@@ -169,14 +207,15 @@ impl Member {
     ) -> Option<Bytes> {
         let subscription = &self.metadata.classic.as_ref()?.supported_protocols.first()?.metadata;
         let version = embedded::version(subscription).ok()?.clamp(0, consumer_protocol::LATEST_VERSION);
-        let assigned_partitions = named(by_id(&partitions.copied().collect::<Partitions>()), image)
-            .map(|(topic, it)| consumer_protocol::TopicPartitions { topic, partitions: it.partitions })
+
+        let sorted: Partitions = partitions.copied().collect();
+        let assigned_partitions = named(by_id(&sorted), image)
+            .map(|(name, topic)| consumer_protocol::TopicPartitions {
+                topic: name,
+                partitions: topic.partitions,
+            })
             .collect();
-        embedded::encode(
-            &consumer_protocol::Assignment { assigned_partitions, user_data: None },
-            version,
-            false,
-        )
-        .ok()
+        let assignment = consumer_protocol::Assignment { assigned_partitions, user_data: None };
+        embedded::encode(&assignment, version, false).ok()
     }
 }

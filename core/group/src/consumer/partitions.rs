@@ -1,4 +1,5 @@
-//! Sets of partitions, and their encodings.
+//! Sets of partitions, and their encodings. Consumer and share groups compute with flat sets. Messages and
+//! records list the partitions per topic: by its id, or in the classic protocol by its name.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +16,9 @@ pub(crate) fn from_ids(topics: &[TopicPartitions]) -> Partitions {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
 }
 
-/// Omits unknown topics.
+/// Reads a list of the classic protocol. Omits unknown topics.
 pub(crate) fn from_names(topics: &[consumer_protocol::TopicPartitions], image: &Image) -> Partitions {
-    let known = topics.iter().filter_map(|it| Some((image.topic_id(&it.topic)?.0, &it.partitions)));
+    let known = topics.iter().filter_map(|topic| Some((image.topic_id(&topic.topic)?.0, &topic.partitions)));
     known.flat_map(|(id, indexes)| indexes.iter().map(move |index| (id, *index))).collect()
 }
 
@@ -38,16 +39,23 @@ pub(crate) fn named(
     topics: Vec<TopicPartitions>,
     image: &Image,
 ) -> impl Iterator<Item = (String, TopicPartitions)> {
-    topics.into_iter().filter_map(|it| Some((image.topic_name(TopicId(it.topic_id))?.to_string(), it)))
+    topics
+        .into_iter()
+        .filter_map(|topic| Some((image.topic_name(TopicId(topic.topic_id))?.to_string(), topic)))
 }
 
-/// Hashes the ids and partition counts of the topics that exist. It uses FNV-1a, because the value is stored and
-/// must not change between releases.
+/// Hashes the ids and partition counts of the topics that exist. A group needs a new assignment when this
+/// changes. It uses FNV-1a, because the value is stored and must not change between releases.
 pub(crate) fn hash_topics(names: BTreeSet<&String>, image: &Image) -> i64 {
-    let topics = names.into_iter().filter_map(|name| image.topic_by_name(name));
-    let bytes = topics
-        .flat_map(|it| it.id.0.to_bytes().into_iter().chain((it.partitions.len() as u32).to_be_bytes()));
-    bytes
-        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
-        .cast_signed()
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x100_0000_01b3;
+
+    let mut hash = FNV_OFFSET_BASIS;
+    for topic in names.into_iter().filter_map(|name| image.topic_by_name(name)) {
+        let partition_count = topic.partitions.len() as u32;
+        for byte in topic.id.0.to_bytes().into_iter().chain(partition_count.to_be_bytes()) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+        }
+    }
+    hash.cast_signed()
 }

@@ -1,4 +1,9 @@
 //! Matches a subscription's regular expression against the topics, a few new topics at a time.
+//!
+//! A client chooses the expression, and the other groups of the partition wait while it runs. So a *pass*
+//! over all topics is divided into short *steps*, which the group runs from its timer and its heartbeats.
+//! The result applies only when the pass is complete. A new pass is needed when the *topics version* changes,
+//! which it does with the topics and the ACLs.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -26,9 +31,11 @@ pub fn compile(source: &str) -> Result<Regex, Rejection> {
     if source.len() > MAX_REGEX_BYTES {
         return Err(invalid(format!("is longer than {MAX_REGEX_BYTES} bytes")));
     }
+
     let not_valid =
         |error: &dyn Error| invalid(format!("`{source}` is not a valid regular expression: {error}"));
     let translation = translate(source, Dialect::Re2).map_err(|error| not_valid(&error))?;
+
     let mut builder = RegexBuilder::new(&format!("^(?:{})$", translation.text));
     builder.size_limit(MAX_COMPILED_REGEX_BYTES).build().map_err(|error| match error {
         // The message would quote the translation.
@@ -40,9 +47,11 @@ pub fn compile(source: &str) -> Result<Regex, Rejection> {
 /// The topics that match one expression.
 #[derive(Debug, Default)]
 pub(crate) struct Pattern {
+    /// The result of the last complete pass, or the stored one after a load.
     pub(super) topics: BTreeSet<String>,
     /// The topics version and the metadata of the last complete pass.
     matched: Option<(u64, Image)>,
+    /// The pass that is under way.
     pass: Option<Pass>,
     /// With an authorizer, the id and identity of the member whose permissions limit the matches. It is not
     /// stored, so after a load the topics stay as they are until a subscriber sends a heartbeat.
@@ -53,9 +62,13 @@ pub(crate) struct Pattern {
 struct Pass {
     /// `None` for a stored expression that does not compile, which matches nothing.
     regex: Option<Regex>,
+    /// The topics version at the start of the pass.
     version: u64,
+    /// The metadata at the start of the pass, which all its steps use.
     image: Image,
+    /// The topic at which the next step begins.
     next: TopicId,
+    /// The matches so far.
     found: BTreeSet<String>,
 }
 
@@ -64,15 +77,19 @@ impl Pattern {
         Pattern { topics: record.topics.into_iter().collect(), ..Pattern::default() }
     }
 
+    /// Whether a pass is under way, so that `topics` may be incomplete.
     pub(crate) fn is_matching(&self) -> bool {
         self.pass.is_some()
     }
 
+    /// Whether there is no step to run: the matches are up to date, or nobody has said whose ACLs apply.
     pub(super) fn is_current(&self, op: &Operation) -> bool {
         (op.config.has_authorizer && self.subscriber.is_none())
             || self.matched.as_ref().is_some_and(|(version, _)| *version == op.topics_version)
     }
 
+    /// Matches with this member's permissions from now on. Another identity may see other topics, so it
+    /// starts over.
     pub(super) fn set_subscriber(&mut self, id: &str, requester: &Requester) {
         if self.subscriber.as_ref().is_none_or(|(_, old)| old != requester) {
             self.matched = None;
@@ -90,29 +107,49 @@ impl Pattern {
             next: TopicId(Uuid::ZERO),
             found: BTreeSet::new(),
         });
+
+        if self.advance(&mut pass) {
+            self.finish(op, source, pass)
+        } else {
+            self.pass = Some(pass);
+            false
+        }
+    }
+
+    /// Continues a pass until it has matched [`REGEX_STEP_BYTES`] of names. Returns whether it is complete.
+    fn advance(&self, pass: &mut Pass) -> bool {
         let acls = pass.image.acls();
-        let previous = self.matched.as_ref().filter(|(_, image)| Arc::ptr_eq(image.acls(), acls));
-        let visible = |name: &str| {
-            self.subscriber.iter().all(|(_, it)| acls.authorize(it, Describe, Topic, name).is_ok())
+        let is_visible = |name: &str| match &self.subscriber {
+            Some((_, requester)) => acls.authorize(requester, Describe, Topic, name).is_ok(),
+            None => true,
         };
-        let mut cost = 0;
+        // Under the same ACLs, the result of the last pass still holds for the topics that it saw.
+        let reusable = self.matched.as_ref().filter(|(_, image)| Arc::ptr_eq(image.acls(), acls));
+
+        let mut matched_bytes = 0;
         for (id, topic) in pass.image.topics().range(pass.next..) {
-            if cost >= REGEX_STEP_BYTES {
+            if matched_bytes >= REGEX_STEP_BYTES {
                 pass.next = *id;
-                self.pass = Some(pass);
                 return false;
             }
-            let matches = if previous.is_some_and(|(_, image)| image.topic(*id).is_some()) {
+
+            let is_known = reusable.is_some_and(|(_, image)| image.topic(*id).is_some());
+            let matches = if is_known {
                 self.topics.contains(&*topic.name)
             } else {
-                cost += topic.name.len();
+                matched_bytes += topic.name.len();
                 pass.regex.as_ref().is_some_and(|regex| regex.is_match(topic.name.as_bytes()))
-                    && visible(&topic.name)
+                    && is_visible(&topic.name)
             };
             if matches {
                 pass.found.insert(topic.name.to_string());
             }
         }
+        true
+    }
+
+    /// Applies the result of a complete pass, and stores it if it differs. Returns whether it does.
+    fn finish(&mut self, op: &mut Operation, source: &str, pass: Pass) -> bool {
         let changed = pass.found != self.topics;
         if changed {
             let record = ResolvedRegex {
@@ -122,6 +159,7 @@ impl Pattern {
             };
             op.write(Key::Item(REGEX, source), &record);
         }
+
         self.topics = pass.found;
         self.matched = Some((pass.version, pass.image));
         changed
