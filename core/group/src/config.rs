@@ -1,4 +1,7 @@
 //! The settings of the group coordinator.
+//!
+//! Most are read once from the broker's configuration. Those that a group can override (a [`GroupKey`]) are
+//! looked up in the metadata at each use, so that a change applies without a restart.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -39,20 +42,30 @@ impl Assignor {
 /// The broker's `group.*` and `offsets.*` settings.
 #[derive(Debug)]
 pub struct GroupConfig {
+    /// This broker, whose dynamic settings apply.
     broker: BrokerId,
+    /// Its static configuration.
     values: Arc<Resolved>,
+    /// The session timeouts that a classic member may ask for, in milliseconds.
     pub classic_session_timeouts: RangeInclusive<i64>,
+    /// How long the first member of an empty classic group waits for others.
     pub(crate) initial_rebalance_delay: Duration,
+    /// The most members that a classic group may have. The next two are the same for the other kinds.
     pub(crate) classic_max_size: usize,
     pub(crate) consumer_max_size: usize,
     pub(crate) share_max_size: usize,
     consumer_enabled: bool,
+    /// Whether ACLs limit the topics that a regular expression matches.
     pub(crate) has_authorizer: bool,
     /// Never empty. The first is the default.
     pub(crate) assignors: Vec<Assignor>,
+    /// Whether a classic group with members may become a consumer group.
     pub(crate) may_upgrade: bool,
+    /// Whether a consumer group with only classic members becomes a classic group.
     pub(crate) may_downgrade: bool,
+    /// The longest metadata of a committed offset, in UTF-16 units as Java counts them.
     pub(crate) max_offset_metadata: usize,
+    /// How long an offset is kept that nobody uses.
     pub(crate) retention_ms: i64,
     pub(crate) retention_check_interval: Duration,
 }
@@ -63,6 +76,7 @@ impl GroupConfig {
         let policy = values.get(keys::GROUP_CONSUMER_MIGRATION_POLICY).unwrap_or_default().to_lowercase();
         let assignors: Vec<_> =
             values.get(keys::GROUP_CONSUMER_ASSIGNORS).into_iter().filter_map(Assignor::parse).collect();
+
         GroupConfig {
             broker,
             classic_session_timeouts: values.get(keys::GROUP_MIN_SESSION_TIMEOUT_MS)
@@ -92,10 +106,13 @@ impl GroupConfig {
         self.consumer_enabled
     }
 
+    /// The group's own value, if it has one. The metadata keeps it among the cluster's defaults, under a name
+    /// that includes the group id.
     pub(crate) fn own<'a>(&self, key: &GroupKey, group: &str, image: &'a Image) -> Option<&'a str> {
         image.config(ConfigResource::ClusterDefault, &key.stored_name(group))
     }
 
+    /// Like [`Self::number`], for a setting in milliseconds.
     pub(crate) fn duration(&self, key: &GroupKey, group: &str, image: &Image) -> Duration {
         millis(self.number(key, group, image))
     }
@@ -105,9 +122,9 @@ impl GroupConfig {
         match self.own(key, group, image).and_then(|text| text.parse::<i64>().ok()) {
             Some(own) => own.min(self.values.int(key.max)).max(self.values.int(key.min)),
             None => {
-                let of = |resource| image.configs(resource).map(|values| &**values);
-                let broker = of(ConfigResource::Broker(self.broker));
-                let all = of(ConfigResource::ClusterDefault);
+                let configs_of = |resource| image.configs(resource).map(|values| &**values);
+                let broker = configs_of(ConfigResource::Broker(self.broker));
+                let all = configs_of(ConfigResource::ClusterDefault);
                 self.values.int_now(key.default, Dynamic { broker, all })
             }
         }

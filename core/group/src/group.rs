@@ -1,7 +1,20 @@
-//! A group of any kind. Creates and converts groups as members join.
+//! A group of any kind. `groups.rs` passes each request of a member here, and this passes it on to the code
+//! for the group's kind.
+//!
+//! All kinds share one namespace of ids, so a joining member may find a group of another kind:
+//!
+//! | The group is | JoinGroup | ConsumerGroupHeartbeat | ShareGroupHeartbeat |
+//! |---|---|---|---|
+//! | Absent | Creates it | Creates it | Creates it |
+//! | Classic | Joins | Upgrades it, or replaces it if empty | Is refused |
+//! | Consumer | Joins as a classic member, or replaces it if empty | Joins | Is refused |
+//! | Share | Is refused | Is refused | Joins |
+//!
+//! Committed offsets are kept apart from the group, and survive an upgrade or a replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use minikafka_coordinator::Outcome;
 use minikafka_metadata::Image;
 use minikafka_model::group::{GroupState, GroupType};
@@ -25,13 +38,22 @@ use crate::operation::{Operation, Reply};
 use crate::record::{CLASSIC_GROUP, Key};
 use crate::share::{self, ShareGroup};
 
+/// The member epoch with which a member joins a consumer or share group. Those for leaving are negative.
+const JOIN_EPOCH: i32 = 0;
+
+/// The epoch of a new consumer group, before its first member raises it.
+const FIRST_GROUP_EPOCH: i32 = 1;
+
 #[derive(Debug, Default)]
 pub(crate) enum Group {
     /// The group does not exist. It is in this state only during an operation.
     #[default]
     Absent,
+    /// A group that uses JoinGroup and SyncGroup, or that only stores offsets.
     Classic(ClassicGroup),
+    /// A group whose partitions the coordinator assigns (KIP-848).
     Consumer(ConsumerGroup),
+    /// A group whose members share partitions, and acknowledge single records (KIP-932).
     Share(ShareGroup),
 }
 
@@ -44,14 +66,23 @@ pub(crate) fn not_found(id: &str, group: &Group, wanted: GroupType) -> Rejection
     (ErrorCode::GroupIdNotFound, text)
 }
 
+/// The existing partitions in a classic consumer's assignment. A client wrote it, so it may be malformed,
+/// and then has none.
+fn decode_assignment(assignment: &Bytes, image: &Image) -> Vec<(TopicId, i32)> {
+    let Ok(assignment) = embedded::decode::<Assignment>(assignment, false) else { return Vec::new() };
+
+    let mut partitions = Vec::new();
+    for assigned in assignment.assigned_partitions {
+        let Some(topic) = image.topic_by_name(&assigned.topic) else { continue };
+        let exists = |index: &i32| topic.partitions.contains_key(&PartitionIndex(*index));
+        partitions.extend(assigned.partitions.into_iter().filter(exists).map(|index| (topic.id, index)));
+    }
+    partitions
+}
+
 impl Group {
     pub(crate) fn has_members(&self) -> bool {
-        match self {
-            Group::Absent => false,
-            Group::Classic(group) => !group.members.is_empty(),
-            Group::Consumer(group) => !group.members.is_empty(),
-            Group::Share(group) => !group.members.is_empty(),
-        }
+        self.member_count() > 0
     }
 
     /// Returns the type, the state and the protocol type.
@@ -83,36 +114,28 @@ impl Group {
             .collect()
     }
 
-    /// Returns each assigned partition after the index of its member, in the order of the member ids.
+    /// Returns pairs of an owner and a partition. The owner is the member's index in the order of the ids.
+    ///
+    /// The owners in a classic group are known only while it is stable, and only if they are consumers.
     pub(crate) fn owned_partitions(&self, image: &Image) -> Vec<(usize, (TopicId, i32))> {
         let mut owned = Vec::new();
         match self {
             Group::Classic(group)
                 if group.state == GroupState::Stable && group.protocol_type == PROTOCOL_TYPE =>
             {
-                for (index, member) in group.members.values().enumerate() {
-                    let assignment = embedded::decode::<Assignment>(&member.assignment, false);
-                    for topic in assignment.into_iter().flat_map(|it| it.assigned_partitions) {
-                        let Some(known) = image.topic_by_name(&topic.topic) else { continue };
-                        let exists =
-                            |partition: &i32| known.partitions.contains_key(&PartitionIndex(*partition));
-                        let existing = topic.partitions.into_iter().filter(exists);
-                        owned.extend(existing.map(|partition| (index, (known.id, partition))));
-                    }
+                for (owner, member) in group.members.values().enumerate() {
+                    let assigned = decode_assignment(&member.assignment, image);
+                    owned.extend(assigned.into_iter().map(|partition| (owner, partition)));
                 }
             }
             Group::Consumer(group) => {
-                for (index, member) in group.members.values().enumerate() {
-                    owned.extend(
-                        member.progress.held().map(|&(id, partition)| (index, (TopicId(id), partition))),
-                    );
+                for (owner, member) in group.members.values().enumerate() {
+                    owned.extend(member.progress.held().map(|&(id, index)| (owner, (TopicId(id), index))));
                 }
             }
             Group::Share(group) => {
-                for (index, member) in group.members.values().enumerate() {
-                    owned.extend(
-                        member.assigned.iter().map(|&(id, partition)| (index, (TopicId(id), partition))),
-                    );
+                for (owner, member) in group.members.values().enumerate() {
+                    owned.extend(member.assigned.iter().map(|&(id, index)| (owner, (TopicId(id), index))));
                 }
             }
             Group::Absent | Group::Classic(_) => {}
@@ -120,7 +143,8 @@ impl Group {
         owned
     }
 
-    /// Returns the topics that the members subscribe to, or `None` if that is unknown.
+    /// Returns the topics that the members subscribe to, or `None` if that is unknown. A share group has no
+    /// committed offsets for a subscription to protect, and also returns `None`.
     pub(crate) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         match self {
             Group::Absent | Group::Share(_) => None,
@@ -131,6 +155,7 @@ impl Group {
 
     /// Deletes a group without members, but not its offsets.
     pub(crate) fn erase(&mut self, op: &mut Operation) {
+        debug_assert!(!self.has_members(), "only a group without members is deleted");
         match std::mem::take(self) {
             Group::Absent => {}
             Group::Classic(_) => op.tombstone(Key::Group(CLASSIC_GROUP)),
@@ -139,6 +164,7 @@ impl Group {
         }
     }
 
+    /// Starts the timers of a loaded group. Each member gets a full session to find this coordinator.
     pub(crate) fn activate(&mut self, op: &mut Operation) {
         match self {
             Group::Absent => {}
@@ -148,6 +174,7 @@ impl Group {
         }
     }
 
+    /// Handles the group's timer, which may fire before anything is due.
     pub(crate) fn tick(&mut self, op: &mut Operation) {
         match self {
             Group::Absent => {}
@@ -157,6 +184,7 @@ impl Group {
         }
     }
 
+    /// Makes a consumer group a classic one if only classic members remain and the settings allow it.
     pub(crate) fn downgrade_if_due(&mut self, op: &mut Operation) {
         if let Group::Consumer(group) = self
             && let Some(classic) = downgrade(op, group)
@@ -165,6 +193,7 @@ impl Group {
         }
     }
 
+    /// Handles JoinGroup.
     pub(crate) fn join(
         &mut self,
         op: &mut Operation,
@@ -172,12 +201,14 @@ impl Group {
         caller: &Caller,
         mut request: JoinGroupRequest,
     ) -> Reply {
-        // Only a classic group repeats the member id in a refusal.
+        // The broker's response to an `Err` usually repeats the member id. Only a classic group should do
+        // that, so the refusals of the other kinds are built here.
         let refuse = |code: ErrorCode| {
             let response = JoinGroupResponse { error_code: code.code(), ..JoinGroupResponse::default() };
             Ok(Outcome::Now(Response::Join(response)))
         };
         let normalized = normalize_join(op, caller, &mut request);
+
         match self {
             Group::Consumer(group) if !group.members.is_empty() => {
                 normalized.and_then(|()| group.classic_join(op, caller, request)).or_else(refuse)
@@ -186,6 +217,7 @@ impl Group {
             Group::Classic(group) => normalized.and_then(|()| group.join(op, ticket, caller, request)),
             Group::Absent | Group::Consumer(_) => {
                 normalized?;
+                // Only a new member creates a group. This error makes the client retry as one.
                 if !request.member_id.is_empty() {
                     return Err(ErrorCode::UnknownMemberId);
                 }
@@ -208,6 +240,7 @@ impl Group {
         }
     }
 
+    /// Handles the Heartbeat of the classic protocol.
     pub(crate) fn heartbeat(&mut self, op: &mut Operation, request: &HeartbeatRequest) -> Reply {
         match self {
             Group::Absent | Group::Share(_) => Err(ErrorCode::UnknownMemberId),
@@ -224,6 +257,7 @@ impl Group {
         }))
     }
 
+    /// Makes the members of a classic or consumer group rebalance although nothing has changed.
     pub(crate) fn force_rebalance(&mut self, op: &mut Operation) -> Reply {
         match self {
             Group::Classic(group) if !group.members.is_empty() => group.force_rebalance(op),
@@ -233,6 +267,8 @@ impl Group {
         Ok(Outcome::AfterCommit(Response::Done(())))
     }
 
+    /// Handles ConsumerGroupHeartbeat. The member learns its epoch and partitions only once they are
+    /// committed, so the next coordinator knows them too. A refusal is sent at once, with its message.
     pub(crate) fn consumer_heartbeat(
         &mut self,
         op: &mut Operation,
@@ -253,6 +289,7 @@ impl Group {
         }
     }
 
+    /// Handles ShareGroupHeartbeat, whose response waits for the commit in the same way.
     pub(crate) fn share_heartbeat(
         &mut self,
         op: &mut Operation,
@@ -260,11 +297,15 @@ impl Group {
         request: ShareGroupHeartbeatRequest,
     ) -> Outcome<Response> {
         let result = share::validate_heartbeat(caller, &request).and_then(|()| {
-            if matches!(self, Group::Absent) && request.member_epoch > 0 {
+            if matches!(self, Group::Absent) && request.member_epoch > JOIN_EPOCH {
                 return Err((ErrorCode::GroupIdNotFound, format!("Share group {} not found.", op.group_id)));
             }
-            self.share_group(op, request.member_epoch == 0)?.heartbeat(op, caller, request)
+            if request.member_epoch == JOIN_EPOCH {
+                self.create_share_group_if_absent(op);
+            }
+            self.share_group(op)?.heartbeat(op, caller, request)
         });
+
         match result {
             Ok(response) => Outcome::AfterCommit(Response::ShareHeartbeat(response)),
             Err((code, message)) => Outcome::Now(Response::ShareHeartbeat(ShareGroupHeartbeatResponse {
@@ -275,15 +316,14 @@ impl Group {
         }
     }
 
-    /// Returns the share group. As in Kafka, a group of another kind is never converted, even if it is empty.
-    pub(crate) fn share_group(
-        &mut self,
-        op: &mut Operation,
-        create: bool,
-    ) -> Result<&mut ShareGroup, Rejection> {
-        if create && matches!(self, Group::Absent) {
+    /// As in Kafka, a group of another kind never becomes a share group, even if it is empty.
+    pub(crate) fn create_share_group_if_absent(&mut self, op: &mut Operation) {
+        if matches!(self, Group::Absent) {
             *self = Group::Share(ShareGroup::create(op));
         }
+    }
+
+    pub(crate) fn share_group(&mut self, op: &Operation) -> Result<&mut ShareGroup, Rejection> {
         match self {
             Group::Share(group) => Ok(group),
             other => Err(not_found(op.group_id, other, GroupType::Share)),
@@ -298,21 +338,22 @@ impl Group {
     ) -> Result<&mut ConsumerGroup, Rejection> {
         match self {
             Group::Consumer(_) | Group::Share(_) => {}
-            Group::Absent if request.member_epoch > 0 => {
+            Group::Absent if request.member_epoch > JOIN_EPOCH => {
                 return Err((
                     ErrorCode::GroupIdNotFound,
                     format!("Consumer group {} not found.", op.group_id),
                 ));
             }
-            _ if request.member_epoch != 0 => {}
+            _ if request.member_epoch != JOIN_EPOCH => {}
             Group::Classic(group) if !group.members.is_empty() => {
                 *self = Group::Consumer(upgrade(op, group, request.instance_id.as_deref())?);
             }
-            _ => {
+            Group::Absent | Group::Classic(_) => {
                 self.erase(op);
-                *self = Group::Consumer(ConsumerGroup::create(op, 1, BTreeMap::new()));
+                *self = Group::Consumer(ConsumerGroup::create(op, FIRST_GROUP_EPOCH, BTreeMap::new()));
             }
         }
+
         match self {
             Group::Consumer(group) => Ok(group),
             other => Err(not_found(op.group_id, other, GroupType::Consumer)),

@@ -1,4 +1,5 @@
-//! Rebuilds groups and offsets from the log.
+//! Rebuilds groups and offsets from the log, when a broker becomes the leader of a partition of
+//! `__consumer_offsets`.
 //!
 //! Replay keeps only the latest value of each key, and the groups are assembled at the end. The result is
 //! therefore the same whichever older records compaction has removed (KAFKA-17306, KAFKA-19862).
@@ -51,20 +52,27 @@ pub struct Loader {
     groups: BTreeMap<String, GroupRecords>,
 }
 
+/// The latest records of one group id, with one field per record type.
 #[derive(Debug, Default, PartialEq)]
 struct GroupRecords {
+    /// An entire classic group.
     classic: Option<GroupMetadata>,
+    /// The epoch of a consumer group. The fields down to `regexes` count only if this is present.
     consumer: Option<ConsumerGroupMetadata>,
     target_epoch: Option<TargetAssignmentMetadata>,
+    /// By member id, like `targets` and `current`.
     members: BTreeMap<String, MemberMetadata>,
     targets: BTreeMap<String, TargetAssignment>,
     current: BTreeMap<String, CurrentAssignment>,
+    /// The matching topics of each regular expression.
     regexes: BTreeMap<String, ResolvedRegex>,
+    /// The epoch of a share group. The remaining fields count only if this is present.
     share: Option<ShareGroupMetadata>,
     share_members: BTreeMap<String, ShareMemberMetadata>,
     share_states: BTreeMap<Partition, StateRecords>,
 }
 
+/// Decodes a value of the record type `kind`. A tombstone gives `None`.
 fn decode<T: Codec>(kind: i16, value: Option<Bytes>) -> Result<Option<T>, ReplayError> {
     let Some(value) = value else { return Ok(None) };
     let version = embedded::version(&value)?;
@@ -72,9 +80,12 @@ fn decode<T: Codec>(kind: i16, value: Option<Bytes>) -> Result<Option<T>, Replay
     if !(0..=newest).contains(&version) {
         return Err(ReplayError::UnknownVersion { kind, version });
     }
-    Ok(Some(embedded::decode(&value, version == newest)?))
+
+    let is_flexible = version == newest;
+    Ok(Some(embedded::decode(&value, is_flexible)?))
 }
 
+/// Sets the value of the member or regular expression that `key` names. A tombstone removes it.
 fn set_item<T>(items: &mut BTreeMap<String, T>, key: &Bytes, value: Option<T>) -> Result<(), WireError> {
     let GroupItemKey { item, .. } = embedded::decode(key, false)?;
     match value {
@@ -85,6 +96,7 @@ fn set_item<T>(items: &mut BTreeMap<String, T>, key: &Bytes, value: Option<T>) -
 }
 
 impl Loader {
+    /// Applies or discards the offsets of the transaction that the marker ends.
     pub(crate) fn replay_marker(&mut self, marker: Marker) {
         self.offsets.end_transaction(marker, None);
     }
@@ -96,16 +108,9 @@ impl Loader {
         value: Option<Bytes>,
         producer: Option<ProducerId>,
     ) -> Result<(), ReplayError> {
+        // The version of a key is the type of its record.
         match embedded::version(key)? {
-            kind @ (LEGACY_OFFSET | OFFSET) => {
-                let OffsetKey { group, topic, partition } = embedded::decode(key, false)?;
-                match (producer, decode(kind, value)?) {
-                    (Some(producer), Some(value)) => {
-                        self.offsets.pending.insert(producer, (group.into(), topic.into(), partition), value);
-                    }
-                    (_, value) => drop(self.offsets.apply(&group, &topic, partition, value)),
-                }
-            }
+            kind @ (LEGACY_OFFSET | OFFSET) => self.replay_offset(kind, key, value, producer),
             kind @ (CLASSIC_GROUP
             | CONSUMER_GROUP
             | MEMBER..=CURRENT
@@ -113,21 +118,48 @@ impl Loader {
             | SHARE_MEMBER
             | SHARE_GROUP
             | SHARE_PARTITION
-            | SHARE_UPDATE) => {
-                let GroupKey { group } = embedded::decode(key, false)?;
-                let records = self.groups.entry(group.clone()).or_default();
-                // Without the copy, a member's metadata would keep the entire read buffer alive.
-                records.replay(kind, key, value.map(|value| Bytes::copy_from_slice(&value)))?;
-                if *records == GroupRecords::default() {
-                    self.groups.remove(&group);
-                }
-            }
+            | SHARE_UPDATE) => self.replay_group(kind, key, value),
             // Other types belong to streams groups, or to a newer release.
-            _ => {}
+            _ => Ok(()),
+        }
+    }
+
+    /// An offset in a transaction is pending until its marker. A tombstone always applies at once.
+    fn replay_offset(
+        &mut self,
+        kind: i16,
+        key: &Bytes,
+        value: Option<Bytes>,
+        producer: Option<ProducerId>,
+    ) -> Result<(), ReplayError> {
+        let OffsetKey { group, topic, partition } = embedded::decode(key, false)?;
+        match (producer, decode(kind, value)?) {
+            (Some(producer), Some(value)) => {
+                self.offsets.pending.insert(producer, (group.into(), topic.into(), partition), value);
+            }
+            (_, value) => {
+                self.offsets.apply(&group, &topic, partition, value);
+            }
         }
         Ok(())
     }
 
+    fn replay_group(&mut self, kind: i16, key: &Bytes, value: Option<Bytes>) -> Result<(), ReplayError> {
+        // Every type of key starts with the group id.
+        let GroupKey { group } = embedded::decode(key, false)?;
+        let records = self.groups.entry(group.clone()).or_default();
+        // Without the copy, a member's metadata would keep the entire read buffer alive.
+        records.replay(kind, key, value.map(|value| Bytes::copy_from_slice(&value)))?;
+
+        let is_deleted = *records == GroupRecords::default();
+        if is_deleted {
+            self.groups.remove(&group);
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets, and each group with its id. An id that has only offsets, as those of consumers
+    /// that assign their own partitions do, becomes an empty classic group.
     pub(crate) fn finish(mut self) -> (Offsets, impl Iterator<Item = (String, Group)>) {
         for id in self.offsets.group_ids() {
             self.groups.entry(id.to_owned()).or_default();
@@ -145,6 +177,7 @@ impl GroupRecords {
             MEMBER => set_item(&mut self.members, key, decode(kind, value)?)?,
             TARGET => set_item(&mut self.targets, key, decode(kind, value)?)?,
             CURRENT => set_item(&mut self.current, key, decode(kind, value)?)?,
+
             SHARE_GROUP => self.share = decode(kind, value)?,
             SHARE_MEMBER => set_item(&mut self.share_members, key, decode(kind, value)?)?,
             SHARE_PARTITION => {
@@ -164,40 +197,56 @@ impl GroupRecords {
                     records.remove_update(slot);
                 }
             }
+
+            // Of the types that `Loader::replay` passes on, only `REGEX` is left.
             _ => set_item(&mut self.regexes, key, decode(kind, value)?)?,
         }
         Ok(())
     }
 
-    fn assemble(self) -> Group {
-        if let Some(ShareGroupMetadata { epoch, metadata_hash, unstarted }) = self.share {
-            let members =
-                self.share_members.into_iter().map(|(id, it)| (id, ShareMember::from(it))).collect();
-            let states = self.share_states.into_iter().filter_map(|(key, it)| Some((key, it.assemble()?)));
-            return Group::Share(ShareGroup {
-                epoch,
-                metadata_hash,
-                members,
-                states: states.collect(),
-                unstarted: from_ids(&unstarted),
-                hashed_version: None,
-            });
+    /// Builds the group, whose timers have yet to be started. Without the epoch record of a share or consumer
+    /// group, it is a classic one.
+    fn assemble(mut self) -> Group {
+        if let Some(metadata) = self.share.take() {
+            Group::Share(self.into_share_group(&metadata))
+        } else if let Some(metadata) = self.consumer.take() {
+            Group::Consumer(self.into_consumer_group(&metadata))
+        } else {
+            Group::Classic(self.classic.map(ClassicGroup::from_record).unwrap_or_default())
         }
-        let Some(ConsumerGroupMetadata { epoch, metadata_hash }) = self.consumer else {
-            return Group::Classic(self.classic.map(ClassicGroup::from_record).unwrap_or_default());
-        };
-        let member = |(id, metadata): (String, _)| {
-            let target = self.targets.get(&id).map(|it| from_ids(&it.topic_partitions)).unwrap_or_default();
+    }
+
+    fn into_share_group(self, group: &ShareGroupMetadata) -> ShareGroup {
+        let members = self.share_members.into_iter().map(|(id, record)| (id, ShareMember::from(record)));
+        let states =
+            self.share_states.into_iter().filter_map(|(key, records)| Some((key, records.assemble()?)));
+        ShareGroup {
+            epoch: group.epoch,
+            metadata_hash: group.metadata_hash,
+            members: members.collect(),
+            states: states.collect(),
+            unstarted: from_ids(&group.unstarted),
+            hashed_version: None,
+        }
+    }
+
+    /// A member exists if its metadata does. Its other two records are written only when they first change.
+    fn into_consumer_group(self, group: &ConsumerGroupMetadata) -> ConsumerGroup {
+        let members = self.members.into_iter().map(|(id, metadata)| {
+            let target =
+                self.targets.get(&id).map(|record| from_ids(&record.topic_partitions)).unwrap_or_default();
             let progress = self.current.get(&id).map(Progress::from_record).unwrap_or_default();
             (id, Member { metadata, target, progress, ..Member::default() })
-        };
-        Group::Consumer(ConsumerGroup {
-            epoch,
-            metadata_hash,
-            assignment_epoch: self.target_epoch.map_or(0, |it| it.assignment_epoch),
-            members: self.members.into_iter().map(member).collect(),
-            patterns: self.regexes.into_iter().map(|(regex, it)| (regex, Pattern::from_record(it))).collect(),
+        });
+        let patterns = self.regexes.into_iter().map(|(regex, record)| (regex, Pattern::from_record(record)));
+
+        ConsumerGroup {
+            epoch: group.epoch,
+            metadata_hash: group.metadata_hash,
+            assignment_epoch: self.target_epoch.map_or(0, |record| record.assignment_epoch),
+            members: members.collect(),
+            patterns: patterns.collect(),
             ..ConsumerGroup::default()
-        })
+        }
     }
 }

@@ -1,4 +1,7 @@
 //! The requests, responses and events of the group coordinator.
+//!
+//! The broker's handlers turn a Kafka request into one [`Request`] per group, and submit each to the
+//! partition of `__consumer_offsets` that holds its group.
 
 use std::net::IpAddr;
 
@@ -21,6 +24,9 @@ use minikafka_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use crate::config::GroupConfig;
 use crate::limits::MAX_STRING_BYTES;
 use crate::share::{ShareOffset, StateRequest};
+
+/// The first version of SyncGroup that must name the protocol and its type (KIP-559).
+const SYNC_NAMES_PROTOCOL: i16 = 5;
 
 /// The sender of a request.
 #[derive(Debug, Clone)]
@@ -66,6 +72,7 @@ pub enum Body {
     Join(JoinGroupRequest),
     /// SyncGroup.
     Sync(SyncGroupRequest),
+    /// The Heartbeat of the classic protocol.
     Heartbeat(HeartbeatRequest),
     /// LeaveGroup.
     Leave(Vec<LeavingMember>),
@@ -86,7 +93,8 @@ pub enum Body {
     Fetch {
         /// The member and the partitions.
         request: RequestGroup,
-        /// Whether to wait for commits that are being replicated, and to report those of open transactions.
+        /// Whether to wait for commits that are being replicated, and to report those of open
+        /// transactions.
         require_stable: bool,
     },
     /// OffsetDelete, by topic name and partitions.
@@ -136,22 +144,28 @@ impl Request {
     /// # Errors
     /// The request is invalid on any broker.
     pub fn validate(&self, config: &GroupConfig) -> Result<(), ErrorCode> {
+        // The order of the arms decides which error a request with several faults gets.
         match &self.body {
             _ if self.group_id.len() > MAX_STRING_BYTES => Err(ErrorCode::InvalidGroupId),
-            // Old clients store offsets under the empty group id.
+            // Old clients store offsets under the empty group id, and a marker belongs to no group.
             Body::Commit(_) | Body::Fetch { .. } | Body::Delete | Body::Marker { .. } => Ok(()),
             Body::ConsumerHeartbeat(_) if !config.consumer_enabled() => Err(ErrorCode::UnsupportedVersion),
             Body::ConsumerHeartbeat(_) if self.group_id.trim().is_empty() => Err(ErrorCode::InvalidRequest),
-            Body::ShareHeartbeat(it) if self.group_id.trim().is_empty() || it.member_id.trim().is_empty() => {
+            Body::ShareHeartbeat(heartbeat)
+                if self.group_id.trim().is_empty() || heartbeat.member_id.trim().is_empty() =>
+            {
                 Err(ErrorCode::InvalidRequest)
             }
-            Body::Sync(it)
-                if self.caller.version >= 5 && (it.protocol_type.is_none() || it.protocol_name.is_none()) =>
+            Body::Sync(sync)
+                if self.caller.version >= SYNC_NAMES_PROTOCOL
+                    && (sync.protocol_type.is_none() || sync.protocol_name.is_none()) =>
             {
                 Err(ErrorCode::InconsistentGroupProtocol)
             }
             _ if self.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
-            Body::Join(it) if !config.classic_session_timeouts.contains(&it.session_timeout_ms.into()) => {
+            Body::Join(join)
+                if !config.classic_session_timeouts.contains(&join.session_timeout_ms.into()) =>
+            {
                 Err(ErrorCode::InvalidSessionTimeout)
             }
             _ => Ok(()),
@@ -185,6 +199,7 @@ pub enum Response {
     Failed(ErrorCode),
 }
 
+/// Lets a handler take the content that it expects out of a [`Response`]. Any other variant is an error.
 macro_rules! contents {
     ($($variant:ident($content:ty)),*) => {$(
         impl TryFrom<Response> for $content {
@@ -228,7 +243,8 @@ pub enum GroupEvent {
     OffsetsCommitted(usize),
     /// This many offsets expired.
     OffsetsExpired(usize),
-    /// The named group has lost this many offsets to `offsets.retention.minutes`. They count in `OffsetsExpired` too.
+    /// The named group has lost this many offsets to `offsets.retention.minutes`. They count in
+    /// `OffsetsExpired` too.
     GroupOffsetsExpired(String, usize),
     /// This many offsets were deleted.
     OffsetsDeleted(usize),

@@ -1,4 +1,9 @@
 //! Converts a group between the classic and the consumer protocol while its members keep their partitions.
+//! This lets an application change its protocol in a rolling restart.
+//!
+//! `group.rs` *upgrades* a classic group when the first KIP-848 member joins, and *downgrades* it when the
+//! last has left. In between, it is a consumer group that also serves classic members. The generation becomes
+//! the epoch and back, so that the members' requests stay valid.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +22,8 @@ use crate::operation::Operation;
 use crate::record::{CLASSIC_GROUP, Key};
 use crate::session::holder;
 
-/// Converts a classic group with members, for a joining KIP-848 member with this instance id.
+/// Converts a classic group with members, for a joining KIP-848 member with this instance id. If it is
+/// refused, the group stays as it is.
 pub(crate) fn upgrade(
     op: &mut Operation,
     group: &mut ClassicGroup,
@@ -28,27 +34,36 @@ pub(crate) fn upgrade(
             format!("Cannot upgrade classic group {} to consumer group because {reason}.", op.group_id);
         (ErrorCode::GroupIdNotFound, text)
     };
+
     if !op.config.may_upgrade {
         return Err(reject("online upgrade is disabled. See group.consumer.migration.policy"));
     }
     if group.protocol_type != PROTOCOL_TYPE {
         return Err(reject("the group does not use the consumer embedded protocol"));
     }
-    if group.members.len() + usize::from(holder(&group.members, instance).is_none())
-        > op.config.consumer_max_size
-    {
+    let replaces_member = holder(&group.members, instance).is_some();
+    let size_with_joiner = if replaces_member { group.members.len() } else { group.members.len() + 1 };
+    if size_with_joiner > op.config.consumer_max_size {
         return Err(reject("the group size exceeds the consumer group maximum size"));
     }
-    let convert =
-        |(id, member): (&String, _)| Ok((id.clone(), upgrade_member(member, group.generation, op.cx.image)?));
-    let members = group.members.iter().map(convert).collect::<Result<BTreeMap<_, _>, _>>().map_err(reject)?;
-    let values: Option<usize> = members.values().map(Member::stored_bytes).sum();
-    if !values.is_some_and(|bytes| is_atomic(op, &members, bytes)) {
+
+    let mut members = BTreeMap::new();
+    for (id, member) in &group.members {
+        members.insert(id.clone(), upgrade_member(member, group.generation, op.cx.image).map_err(reject)?);
+    }
+    let value_bytes: Option<usize> = members.values().map(Member::stored_bytes).sum();
+    if !value_bytes.is_some_and(|bytes| is_atomic(op, &members, bytes)) {
         return Err(reject("its records would exceed max.message.bytes of the offsets topic"));
     }
-    group.members.values_mut().for_each(|member| member.fail_parked(op, ErrorCode::RebalanceInProgress));
+
+    // Members that wait for a response to JoinGroup or SyncGroup must rejoin, and then find the new group.
+    for member in group.members.values_mut() {
+        member.fail_parked(op, ErrorCode::RebalanceInProgress);
+    }
     op.tombstone(Key::Group(CLASSIC_GROUP));
     let mut upgraded = ConsumerGroup::create(op, group.generation, members);
+
+    // The interrupted rebalance still has to produce a new assignment.
     if group.state != GroupState::Stable {
         upgraded.raise_epoch(op);
     }
@@ -58,12 +73,16 @@ pub(crate) fn upgrade(
 /// Whether a conversion fits in one batch. If only a part of it were committed, members would be forgotten.
 fn is_atomic(op: &Operation, members: &BTreeMap<String, Member>, value_bytes: usize) -> bool {
     const RECORD_OVERHEAD: usize = 42;
-    // The group and each member have three records.
-    let ids = members.keys().map(String::len).chain([0]);
-    let keys: usize = ids.map(|id| 3 * (RECORD_OVERHEAD + op.group_id.len() + id)).sum();
-    op.check_size(keys + value_bytes).is_ok()
+    const RECORDS_EACH: usize = 3;
+
+    // The group and each member have three records or tombstones. The group's keys have no member id.
+    let key_bytes = |member_id: &str| RECORDS_EACH * (RECORD_OVERHEAD + op.group_id.len() + member_id.len());
+    let member_key_bytes: usize = members.keys().map(|id| key_bytes(id)).sum();
+    op.check_size(key_bytes("") + member_key_bytes + value_bytes).is_ok()
 }
 
+/// Converts a member, which has reached its target: the last assignment of the classic leader.
+///
 /// The error is the reason for refusing the upgrade, in Kafka's words.
 fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Result<Member, &'static str> {
     const MALFORMED: &str = "the embedded consumer protocol is malformed";
@@ -75,6 +94,7 @@ fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Result<M
     } else {
         embedded::decode(&member.assignment, false).or(Err(MALFORMED))?
     };
+    // The server-side assignors could not produce the data that such a client expects.
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(CUSTOM_ASSIGNOR);
     }
@@ -96,6 +116,7 @@ fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Result<M
             supported_protocols: member.protocols.clone(),
         }),
     };
+
     let target = from_names(&assignment.assigned_partitions, image);
     Ok(Member { metadata, progress: Progress::stable(epoch, &target), target, ..Member::default() })
 }
@@ -106,9 +127,13 @@ pub(crate) fn downgrade(op: &mut Operation, group: &mut ConsumerGroup) -> Option
     if !op.config.may_downgrade || !fits || !group.members.values().all(Member::is_classic) {
         return None;
     }
-    if group.downgrade_epoch.replace(group.epoch) == Some(group.epoch) {
+
+    // This runs after every operation. A group whose record is too large is tried only once per epoch.
+    if group.downgrade_epoch == Some(group.epoch) {
         return None;
     }
+    group.downgrade_epoch = Some(group.epoch);
+
     let convert = |(id, member): (&String, _)| Some((id.clone(), downgrade_member(member, op.cx.image)?));
     // The group is stored without a leader, so that it rebalances even if the coordinator moves first.
     let mut classic = ClassicGroup {
@@ -120,13 +145,18 @@ pub(crate) fn downgrade(op: &mut Operation, group: &mut ConsumerGroup) -> Option
         ..ClassicGroup::default()
     };
     classic.protocol = classic.elect_protocol();
-    let record = classic.encode(op).ok().filter(|record| is_atomic(op, &group.members, record.len()))?;
+    let record = classic.encode(op).ok()?;
+    if !is_atomic(op, &group.members, record.len()) {
+        return None;
+    }
+
     group.erase(op);
     op.write_encoded(Key::Group(CLASSIC_GROUP), Ok(Some(record)));
     classic.activate(op);
     Some(classic)
 }
 
+/// Returns `None` if the member is not a classic one, or its assignment cannot be encoded.
 fn downgrade_member(member: &Member, image: &Image) -> Option<ClassicMember> {
     let metadata = member.metadata.clone();
     let classic = metadata.classic?;

@@ -1,4 +1,9 @@
-//! The context of one request or timer of one group.
+//! An *operation* is the handling of one request or timer of one group. `groups.rs` creates an [`Operation`]
+//! for each, through which the handlers write records, set the group's timer and report rebalances.
+//!
+//! A group has one timer for all its deadlines, and a request only ever moves it to an earlier time. When it
+//! fires, the group is *ticked*: it tests each deadline with [`Operation::expired`], which sets the timer for
+//! the earliest that remains. So a heartbeat extends a session without cancelling anything.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,15 +23,22 @@ use crate::limits::REBALANCE_HISTORY;
 use crate::message::{GroupEvent, Response};
 use crate::record::Key;
 
+/// How much is kept of the reason that a client gives for joining or leaving (KIP-800).
+const MAX_REASON_CHARS: usize = 255;
+
 pub(crate) type GroupContext<'a> = Context<'a, Response, GroupEvent>;
+/// A response and when to send it, or an error, which is sent at once.
 pub(crate) type Reply = Result<Outcome<Response>, ErrorCode>;
 
 pub(crate) struct Operation<'a, 'b> {
+    /// Has the time and the metadata, and collects the records, responses and events for the shard.
     pub(crate) cx: &'a mut GroupContext<'b>,
     pub(crate) group_id: &'a Arc<str>,
     pub(crate) config: &'a GroupConfig,
     pub(crate) rng: &'a mut fastrand::Rng,
+    /// The group's latest rebalances, oldest first.
     pub(crate) history: &'a mut VecDeque<Rebalance>,
+    /// How the group's offsets have moved lately.
     pub(crate) commits: &'a mut Commits,
     /// Changes whenever a topic is created, deleted or given more partitions, and when the ACLs change.
     pub(crate) topics_version: u64,
@@ -51,15 +63,17 @@ impl Operation<'_, '_> {
         expired
     }
 
+    /// Makes sure that the group is ticked no later than `deadline`.
     pub(crate) fn wake_by(&mut self, deadline: Mono) {
         self.wake = Some(self.wake.map_or(deadline, |wake| wake.min(deadline)));
     }
 
+    /// A timeout or interval of this group: its own, or else the broker's.
     pub(crate) fn setting(&self, key: &GroupKey) -> Duration {
         self.config.duration(key, self.group_id, self.cx.image)
     }
 
-    /// Writes one of the KIP-848 records, which all have version 0.
+    /// Writes a record of a consumer or share group. All of these have version 0, which is flexible.
     pub(crate) fn write(&mut self, key: Key<'_>, value: &impl Codec) {
         self.write_encoded(key, embedded::encode(value, 0, true).map(Some));
     }
@@ -68,6 +82,10 @@ impl Operation<'_, '_> {
         self.write_encoded(key, Ok(None));
     }
 
+    /// Writes a record, or a tombstone for `Ok(None)`.
+    ///
+    /// If the key or the value could not be encoded, the state in memory is ahead of the log. The shard then
+    /// drops it and loads again, so callers need not undo anything.
     pub(crate) fn write_encoded(&mut self, key: Key<'_>, value: Result<Option<Bytes>, WireError>) {
         match (key.encode(self.group_id), value) {
             (Ok(key), Ok(value)) => self.cx.write(key, value),
@@ -86,9 +104,11 @@ impl Operation<'_, '_> {
 
     /// Whether the log accepts a record with this value, in a batch that may exceed `max.message.bytes`.
     pub(crate) fn fits_segment(&self, value: &impl Codec) -> bool {
-        embedded::encode(value, 0, true).is_ok_and(|it| self.batch_size(it.len()) <= self.cx.segment_bytes)
+        embedded::encode(value, 0, true)
+            .is_ok_and(|bytes| self.batch_size(bytes.len()) <= self.cx.segment_bytes)
     }
 
+    /// Estimates the size of a batch, by adding the group id of one key and an allowance for the headers.
     fn batch_size(&self, record_bytes: usize) -> usize {
         const HEADERS: usize = 256;
         record_bytes + self.group_id.len() + HEADERS
@@ -97,10 +117,13 @@ impl Operation<'_, '_> {
     /// Generates a classic member id: `prefix`, a dash and a random UUID.
     pub(crate) fn new_member_id(&mut self, prefix: &str) -> String {
         let hex = format!("{:032x}", self.rng.u128(..));
+        // The fixed `4` and `a` are the version and the variant of a random UUID.
         format!("{prefix}-{}-{}-4{}-a{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
     }
 
-    /// Records why the group rebalances.
+    /// Records why the group rebalances, in its history and as an event. It does not start the rebalance.
+    ///
+    /// `epoch` is the generation or group epoch that ends, and `reason` is the client's own explanation.
     pub(crate) fn record_rebalance(
         &mut self,
         epoch: i32,
@@ -108,14 +131,16 @@ impl Operation<'_, '_> {
         member: Option<&str>,
         reason: Option<&str>,
     ) {
+        let reason = reason.filter(|text| !text.is_empty());
         let rebalance = Rebalance {
             at: self.cx.now.wall,
             epoch,
             cause,
             member_id: member.map(str::to_owned),
-            client_reason: reason.filter(|it| !it.is_empty()).map(|it| it.chars().take(255).collect()),
+            client_reason: reason.map(|text| text.chars().take(MAX_REASON_CHARS).collect()),
             took_ms: None,
         };
+
         if self.history.len() == REBALANCE_HISTORY {
             self.history.pop_front();
         }
@@ -123,6 +148,7 @@ impl Operation<'_, '_> {
         self.cx.emit(GroupEvent::Rebalancing(self.group_id.to_string(), rebalance));
     }
 
+    /// Reports a new assignment, for the log and the metrics.
     pub(crate) fn record_assignment(&mut self, group_type: GroupType, epoch: i32, members: usize) {
         self.cx.emit(GroupEvent::Assigned { group: self.group_id.to_string(), group_type, epoch, members });
     }

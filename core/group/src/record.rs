@@ -1,4 +1,7 @@
-//! The record types of `__consumer_offsets`.
+//! The record types of `__consumer_offsets`, and their keys.
+//!
+//! A key starts with its type, in the place of a version, and the group id. The topic is compacted, so each
+//! key names one piece of state, which a later record replaces and a tombstone deletes.
 
 use bytes::Bytes;
 use minikafka_model::Uuid;
@@ -7,19 +10,32 @@ use minikafka_wire::consumer_offsets::{
 };
 use minikafka_wire::{WireError, embedded};
 
+/// A committed offset, as early versions of Kafka wrote it. It is only read.
 pub(crate) const LEGACY_OFFSET: i16 = 0;
+/// A committed offset.
 pub(crate) const OFFSET: i16 = 1;
+/// An entire classic group.
 pub(crate) const CLASSIC_GROUP: i16 = 2;
+/// The epoch of a consumer group.
 pub(crate) const CONSUMER_GROUP: i16 = 3;
+/// The subscription and settings of a consumer group's member.
 pub(crate) const MEMBER: i16 = 5;
+/// The group epoch that the target assignment was computed for.
 pub(crate) const TARGET_EPOCH: i16 = 6;
+/// The partitions that a member should come to own.
 pub(crate) const TARGET: i16 = 7;
+/// A member's epoch, and the partitions that it holds now.
 pub(crate) const CURRENT: i16 = 8;
+/// The subscription of a share group's member.
 pub(crate) const SHARE_MEMBER: i16 = 10;
+/// The epoch of a share group.
 pub(crate) const SHARE_GROUP: i16 = 11;
+/// The topics that match a regular expression.
 pub(crate) const REGEX: i16 = 16;
-/// Kafka keeps this state in a topic of its own. The number is far from those that it uses here.
+/// A snapshot of a share group's state in one partition. Kafka keeps this in a topic of its own. The number
+/// is far from those that it uses here.
 pub(crate) const SHARE_PARTITION: i16 = 1000;
+/// A change since that snapshot.
 pub(crate) const SHARE_UPDATE: i16 = 1001;
 
 /// The newest value version of a record type. It is also the only flexible one.
@@ -38,7 +54,7 @@ pub(crate) enum Key<'a> {
     Item(i16, &'a str),
     /// A topic id and a partition.
     SharePartition((Uuid, i32)),
-    /// The same, and a slot.
+    /// The same, and a slot: the number that keeps compaction from replacing one update with the next.
     ShareUpdate((Uuid, i32), i16),
 }
 

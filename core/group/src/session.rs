@@ -1,4 +1,8 @@
-//! Member sessions and identities, which both protocols share.
+//! Member sessions and identities, which the kinds of group share.
+//!
+//! A member is removed when its session expires, and each heartbeat starts a new one. A *static* member
+//! (KIP-345) also has an instance id, which stays the same when it restarts and gets a new member id. The
+//! *holder* of an instance id is the member that last joined with it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,13 +13,16 @@ use minikafka_wire::leave_group::LeavingMember;
 
 use crate::operation::Operation;
 
+/// It is not stored: a new coordinator starts a full session for each member.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Session {
+    /// When the session was started, which is usually the last heartbeat.
     renewed: Mono,
     pub(crate) expires: Mono,
 }
 
 impl Session {
+    /// Starts a session now, and makes sure that the group's timer fires by its end.
     pub(crate) fn start(op: &mut Operation, timeout: Duration) -> Session {
         Session { renewed: op.cx.now.mono, expires: op.deadline(timeout) }
     }
@@ -25,7 +32,7 @@ impl Session {
     }
 
     pub(crate) fn timeout_ms(self) -> u64 {
-        self.silent_ms(self.expires)
+        self.expires.since(self.renewed).as_millis() as u64
     }
 }
 
@@ -36,8 +43,8 @@ pub(crate) trait Instance {
 
 /// Returns the id of the member that holds an instance id.
 pub(crate) fn holder<M: Instance>(members: &BTreeMap<String, M>, instance: Option<&str>) -> Option<String> {
-    instance?;
-    members.iter().find(|(_, member)| member.instance_id() == instance).map(|(id, _)| id.clone())
+    let instance = instance?;
+    members.iter().find(|(_, member)| member.instance_id() == Some(instance)).map(|(id, _)| id.clone())
 }
 
 /// Looks up the sender of a request. It is fenced if another member has taken over its instance id.
@@ -46,10 +53,12 @@ pub(crate) fn identify<'a, M: Instance>(
     id: &str,
     instance: Option<&str>,
 ) -> Result<&'a mut M, ErrorCode> {
-    if instance.is_some() && members.get(id).and_then(M::instance_id) != instance {
-        return Err(
-            holder(members, instance).map_or(ErrorCode::UnknownMemberId, |_| ErrorCode::FencedInstanceId)
-        );
+    let claims_other_instance = instance.is_some() && members.get(id).and_then(M::instance_id) != instance;
+    if claims_other_instance {
+        return match holder(members, instance) {
+            Some(_) => Err(ErrorCode::FencedInstanceId),
+            None => Err(ErrorCode::UnknownMemberId),
+        };
     }
     members.get_mut(id).ok_or(ErrorCode::UnknownMemberId)
 }
@@ -66,6 +75,7 @@ pub(crate) fn identify_leaver<M: Instance>(
     identify(members, &leaver.member_id, instance).map(|_| leaver.member_id.clone())
 }
 
+/// Describes, for a group's status, something that it waits for until `until` at most.
 pub(crate) fn wait(kind: WaitKind, member: Option<&String>, until: Mono, now: Mono) -> Wait {
     Wait { kind, member_id: member.cloned(), remaining_ms: until.since(now).as_millis() as u64 }
 }
