@@ -6,6 +6,7 @@ use std::time::Duration;
 use minikafka_model::BrokerId;
 use minikafka_model::config::Resolved;
 use minikafka_replication::ReplicaConfig;
+use strum::VariantArray;
 
 /// Settings of a [`LogManager`](crate::LogManager).
 #[derive(Debug, Clone)]
@@ -46,7 +47,7 @@ pub struct LogManagerConfig {
 }
 
 /// A rule that is broken on purpose, to show that the tests notice.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum SeededBug {
     /// Retention runs with default settings before the first metadata arrives.
     RetentionBeforeMetadata,
@@ -98,31 +99,7 @@ pub enum SeededBug {
 
 impl SeededBug {
     /// Every bug.
-    pub const ALL: &[SeededBug] = &[
-        SeededBug::RetentionBeforeMetadata,
-        SeededBug::RetentionOnStaleMetadata,
-        SeededBug::DamagedReplicaStays,
-        SeededBug::RepairWhileElectable,
-        SeededBug::CompactionAboveHighWatermark,
-        SeededBug::DeletionNeedsLease,
-        SeededBug::SetAsideLogForgotten,
-        SeededBug::ResignsWithoutSuccessor,
-        SeededBug::TornTailIsDamage,
-        SeededBug::EmptiedBrokerStaysEligible,
-        SeededBug::MarkerWithoutChecksum,
-        SeededBug::StaleMarkerForgotten,
-        SeededBug::StaleMarkerRemovedBeforeCatchUp,
-        SeededBug::OlderCopyLeadsUnchecked,
-        SeededBug::OlderCopyCountsAsShortened,
-        SeededBug::OlderCopyLeadsWithNewLog,
-        SeededBug::HistoryOmitsSettings,
-        SeededBug::UnverifiedLogComparedByLength,
-        SeededBug::UnverifiedLogSalvaged,
-        SeededBug::FormerDirectoryTrusted,
-        SeededBug::SupersededLogsNotSaved,
-        SeededBug::UnfencedBeforeMarkIsSaved,
-        SeededBug::SlowOperationsForgotten,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 }
 
 impl LogManagerConfig {
