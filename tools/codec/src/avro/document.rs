@@ -81,6 +81,16 @@ fn normalize(object: &mut Map<String, Value>, enclosing_namespace: &str) -> Resu
         _ => None,
     };
 
+    // Avro ignores an unknown logical type, but the parser would keep it as an attribute of these types.
+    let ignores_logical_type = match text("type") {
+        Some("fixed") => !matches!(text("logicalType"), Some("decimal" | "duration" | "uuid")),
+        Some("array" | "map") => true,
+        _ => is_named,
+    };
+    if ignores_logical_type {
+        object.remove("logicalType");
+    }
+
     object.retain(|key, _| ATTRIBUTES.contains(&key.as_str()));
     if let Some(name) = &name {
         object.insert("name".to_owned(), absolute(name).into());

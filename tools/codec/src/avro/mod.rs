@@ -92,3 +92,28 @@ fn defined_name(schema: &Schema) -> Option<&Name> {
         other => fixed(other).map(|it| &it.name),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn definition(schema: &Value) -> Value {
+        let document = Document::parse("test".to_owned(), schema.to_string()).unwrap();
+        AvroType::compile(&document, &[]).unwrap().definition().unwrap()
+    }
+
+    #[test]
+    fn an_unknown_logical_type_does_not_change_a_definition() {
+        for plain in [
+            json!({"type": "record", "name": "R", "fields": []}),
+            json!({"type": "enum", "name": "E", "symbols": ["A"]}),
+            json!({"type": "fixed", "name": "F", "size": 4}),
+            json!({"type": "array", "items": "int"}),
+            json!({"type": "map", "values": "int"}),
+        ] {
+            let mut annotated = plain.clone();
+            annotated["logicalType"] = "custom".into();
+            assert_eq!(definition(&annotated), definition(&plain));
+        }
+    }
+}
