@@ -16,10 +16,10 @@ use std::time::Duration;
 use minikafka_request_rules::LoggedRequest;
 use minikafka_wire::ApiKey;
 
-use crate::context::wait_while_advancing;
 use crate::error::Error;
 use crate::profile::is;
 use crate::trial::Trial;
+use crate::wait::wait_while_advancing;
 
 /// The check cannot tell which partitions share a batch, so it moves several in turn.
 const MOVED_PARTITIONS: usize = 3;
