@@ -172,9 +172,14 @@ impl<R> EventQueue<R> {
         self.leader_term = Some(term);
     }
 
+    /// Whether this controller was elected in `term`, and has not resigned.
+    pub(crate) fn was_elected_in(&self, term: Term) -> bool {
+        self.leader_term == Some(term)
+    }
+
     /// Whether this controller was elected in `term`, and is not active yet.
     pub(crate) fn awaits_activation(&self, term: Term) -> bool {
-        self.leader_term == Some(term) && !self.control.is_active()
+        self.was_elected_in(term) && !self.control.is_active()
     }
 
     /// Starts to decide on top of the committed `image`. `last` is the last entry of the log, which is beyond

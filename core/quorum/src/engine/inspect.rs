@@ -51,7 +51,8 @@ impl<R> Engine<R> {
         None
     }
 
-    /// Says what a forced recovery waits for, and what the operator can do.
+    /// Says what a forced recovery waits for, and what the operator can do. Such a recovery rebuilds a lost
+    /// quorum from the files of this controller.
     fn describe_recovery(&self, recovery: &Recovery) -> String {
         let marker = self.directory.path(FORCE_RECOVERY_FILE);
         let missing: Vec<_> = recovery.missing(&self.directory).iter().map(|id| id.0).collect();

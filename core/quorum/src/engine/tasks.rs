@@ -156,7 +156,11 @@ impl<R> Engine<R> {
             self.outputs.push(Output::Applied { entry, delta });
         })?;
 
-        self.queue.committed(end);
+        // A successor's first request can replace an uncommitted entry, and commit another at its offset.
+        // Raft reports the change of role only after that commit, and the waiting responses then fail.
+        if self.queue.was_elected_in(self.raft().term()) {
+            self.queue.committed(end);
+        }
         self.activate_if_due(now.mono);
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod damage;
+mod deposed;
 mod faults;
 mod feed;
 mod full_disk;
