@@ -18,6 +18,7 @@ use crate::reason::Reason;
 use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
+use crate::size_limits::check_registration_size;
 
 /// Directory ids below this are reserved for "unassigned", "lost" and the like (KIP-858).
 const RESERVED_DIRECTORY_IDS: u128 = 100;
@@ -34,6 +35,11 @@ impl Draft<'_> {
         }
         if let Err(refusal) = self.check_history(&request) {
             return self.refuse_registration(sessions, &request, refusal);
+        }
+        // A later refusal would leave the previous incarnation without a session, and nothing would fence it.
+        let record = fenced_registration(request.clone(), BrokerEpoch(self.at.next.offset.0));
+        if let Err(refusal) = check_registration_size(record) {
+            return Response::Refused(refusal);
         }
 
         sessions.duplicates.record_registration(&request);

@@ -3,7 +3,7 @@
 //! Only a decision that adds metadata is refused. Deletions, elections and the return of a broker always
 //! pass, also in a cluster that an earlier release has let grow beyond the limits.
 
-use minikafka_metadata::{Image, MAX_RECORD_BYTES, Record, encoded_len, snapshot_len};
+use minikafka_metadata::{Image, MAX_RECORD_BYTES, Record, RegisterBroker, encoded_len, snapshot_len};
 use minikafka_model::ErrorCode;
 use minikafka_model::config::GroupKey;
 
@@ -47,7 +47,6 @@ pub(crate) struct SnapshotSize(Option<usize>);
 impl SnapshotSize {
     /// Checks a decision that was drafted on top of `image`, and counts it if it passes.
     pub(crate) fn admit(&mut self, image: &Image, draft: &Draft<'_>) -> Result<(), Refusal> {
-        draft.records.iter().try_for_each(check_registration)?;
         if !draft.records.iter().any(adds_metadata) {
             return Ok(());
         }
@@ -90,18 +89,17 @@ fn adds_metadata(record: &Record) -> bool {
     )
 }
 
-/// Refuses an oversized broker registration, and passes all other records. Every Metadata response repeats a
-/// broker's host and rack, so one that is too long would break them all.
-fn check_registration(record: &Record) -> Result<(), Refusal> {
-    let Record::RegisterBroker(registration) = record else { return Ok(()) };
-    match encoded_len(record) {
+/// Refuses an oversized broker registration. Every Metadata response repeats a broker's host and rack, so one
+/// that is too long would break them all.
+pub(crate) fn check_registration_size(registration: RegisterBroker) -> Result<(), Refusal> {
+    let broker = registration.broker;
+    match encoded_len(&Record::RegisterBroker(registration)) {
         ..=MAX_STRING_BYTES => Ok(()),
         size => Err(Refusal::new(
             ErrorCode::InvalidRegistration,
             format!(
-                "the registration of broker {} has {size} bytes, and the limit is {MAX_STRING_BYTES}; shorten \
-                 broker.rack or advertised.listeners",
-                registration.broker
+                "the registration of broker {broker} has {size} bytes, and the limit is {MAX_STRING_BYTES}; \
+                 shorten broker.rack or advertised.listeners"
             ),
         )),
     }

@@ -34,3 +34,23 @@ fn full_metadata_refuses_only_what_makes_it_grow() {
     assert_eq!(alter(&mut world, 0, &ConfigOp::Delete), Ok(()));
     assert_eq!(alter(&mut world, 8, &set("a")), Ok(()));
 }
+
+#[test]
+fn a_broker_is_fenced_although_its_successor_has_an_oversized_registration() {
+    let mut world = World::new(Faults::default());
+    let broker = BrokerId(1);
+    let registration = world.registration(broker, true);
+    world.command(Command::RegisterBroker(registration));
+    world.command(Command::Heartbeat(world.beat(broker)));
+    assert!(world.image.is_active(broker));
+
+    // The session has expired, but the controller has not checked the sessions since.
+    world.now = world.now.after(2 * world.control.config().session_timeout);
+    let mut oversized = world.registration(broker, true);
+    oversized.rack = Some("r".repeat(40_000));
+    let response = world.command(Command::RegisterBroker(oversized)).answer;
+    assert!(matches!(response, Response::Refused(refusal) if refusal.code == ErrorCode::InvalidRegistration));
+
+    world.tick();
+    assert!(!world.image.is_active(broker));
+}
