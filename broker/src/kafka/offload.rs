@@ -23,6 +23,7 @@ use minikafka_metadata::Image;
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 /// How long a connection works before the other tasks of its thread get a turn.
@@ -173,6 +174,19 @@ struct Shared {
     last_long_read: Mutex<Option<Instant>>,
 }
 
+tokio::task_local! {
+    /// Set in the tasks of [`spawn_detached`].
+    static DETACHED: ();
+}
+
+/// Completes a response in a task of its own, as the lab's request rules need. Only the connection's task can
+/// change threads, so this one does its expensive work in place.
+pub(super) fn spawn_detached<T: Send + 'static>(
+    response: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::spawn(DETACHED.scope((), response))
+}
+
 /// Keeps the connection off its network thread until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Offloaded(Offload);
@@ -240,10 +254,15 @@ impl Offload {
         *self.0.last_long_read.lock() = Some(Instant::now());
     }
 
-    /// Returns once the connection's task is polled on the blocking pool.
+    /// Returns once the connection's task is polled on the blocking pool, or at once in a detached task.
     async fn leave_network_thread(&self) -> Offloaded {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
+
+        // The connection sleeps until a detached task has ended, so that task would wait here forever.
+        if DETACHED.try_get().is_ok() {
+            return offloaded;
+        }
 
         // One yield may not be enough: the thread changes only between two polls of the connection, and one
         // of those may poll this future several times.

@@ -151,6 +151,15 @@ def test_a_fetch_session_is_selected_by_the_partitions_that_it_omits(c, mk, topi
         )
 
 
+def test_a_delayed_fetch_responds_after_a_large_read(c, mk, topic):
+    c.create(topic, [[1]])
+    mk("lab", "fail", "fetch", "--topic", topic, "--delay", "50ms")
+    assert write(c.brokers[1], topic, value=bytes(500_000)) == [0]
+    wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
+    response = ask(c.brokers[1], "Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
+    assert len(response["Responses"][0]["Partitions"][0]["Records"]) > 500_000
+
+
 @pytest.mark.parametrize(("fault", "stored"), [("--lose-response", 1), ("--disconnect", 0)])
 def test_a_connection_is_closed_after_or_before_the_write(c, mk, topic, fault, stored):
     c.create(topic, [[1, 2]])

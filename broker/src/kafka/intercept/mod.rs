@@ -16,6 +16,7 @@ use minikafka_wire::{ApiKey, Frame, RequestFrame};
 use super::client::Client;
 use super::cluster_view::ClusterView;
 use super::fetch_sessions::FetchSessions;
+use super::offload::spawn_detached;
 use super::reply::{CloseReason, Reply};
 use crate::diagnostics::Diagnostics;
 use crate::metadata_cache::MetadataCache;
@@ -170,7 +171,7 @@ impl After {
         if !is_write && !is_delayed {
             return Reply::Later(Box::pin(finish));
         }
-        let task = tokio::spawn(finish);
+        let task = spawn_detached(finish);
         Reply::Later(Box::pin(async move { task.await.unwrap_or(Err(CloseReason::Injected)) }))
     }
 
