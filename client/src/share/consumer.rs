@@ -3,7 +3,7 @@
 //! It has a share session with each of those brokers. A session is *idle* while the application works on its
 //! records and decides their acknowledgements. The next poll hands it to a fetch, which sends them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ impl ShareConsumerBuilder {
             assignment,
             errors,
             stopped: Partitions::new(),
-            unreported: None,
+            unreported: VecDeque::new(),
             idle: BTreeMap::new(),
             fetches: Fetches::default(),
             not_before: BTreeMap::new(),
@@ -107,8 +107,8 @@ pub struct ShareConsumer {
     /// Partitions with a batch that this program cannot decompress. Each fetch would use up a delivery of its
     /// records, until the broker archives them.
     stopped: Partitions,
-    /// Why a partition has just stopped. It is returned after the other records of the same response.
-    unreported: Option<Error>,
+    /// Why partitions have just stopped. These are returned after the other records of the same response.
+    unreported: VecDeque<Error>,
     /// The sessions that are not in `fetches`.
     idle: BTreeMap<BrokerId, Session>,
     fetches: Fetches,
@@ -132,7 +132,7 @@ impl ShareConsumer {
         let mut metadata = self.link.shared.metadata_cache.subscribe();
         loop {
             let has_all_leaders = self.start_fetches()?;
-            if let Some(error) = self.unreported.take() {
+            if let Some(error) = self.unreported.pop_front() {
                 return Err(error);
             }
 
@@ -260,19 +260,23 @@ impl ShareConsumer {
     /// that a retry will not resolve.
     fn receive(&mut self, finished: Finished) -> Result<Vec<ShareRecord>, Error> {
         let Finished { mut session, acquired } = finished;
-        let (records, result) = match acquired {
+        let (records, errors) = match acquired {
             Ok(acquired) => session.hold(acquired),
-            Err(error) => (Vec::new(), Err(error)),
+            Err(error) => (Vec::new(), vec![error]),
         };
         let broker = session.broker;
         self.idle.insert(broker, session);
 
-        let Err(error) = result else { return Ok(records) };
-        if let Error::UnsupportedBatch { topic, partition, .. } = &error {
-            self.stopped.insert((topic.clone(), *partition));
-            self.unreported = Some(error);
-            return Ok(records);
+        let mut other_error = None;
+        for error in errors {
+            if let Error::UnsupportedBatch { topic, partition, .. } = &error {
+                self.stopped.insert((topic.clone(), *partition));
+                self.unreported.push_back(error);
+            } else {
+                other_error.get_or_insert(error);
+            }
         }
+        let Some(error) = other_error else { return Ok(records) };
 
         self.link.shared.metadata_cache.refresh();
         if records.is_empty() {

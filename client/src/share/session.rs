@@ -236,16 +236,16 @@ impl Session {
         Ok(())
     }
 
-    /// Decodes a response, and holds its records. Returns them with the first error of any partition.
-    pub(super) fn hold(&mut self, acquired: Acquired) -> (Vec<ShareRecord>, Result<(), Error>) {
+    /// Decodes a response, and holds its records. Returns them with the errors of all partitions.
+    pub(super) fn hold(&mut self, acquired: Acquired) -> (Vec<ShareRecord>, Vec<Error>) {
         debug_assert!(!self.holds_records(), "a fetch takes all acknowledgements of the previous one");
 
         let Acquired { partitions, requested, locked_until } = acquired;
         let mut records = Vec::new();
-        let mut result = Ok(());
+        let mut errors = Vec::new();
         for (topic_id, response) in partitions {
             let key = (topic_id, response.partition_index);
-            result = result.and(self.check(key, response.error_code, response.error_message));
+            errors.extend(self.check(key, response.error_code, response.error_message).err());
             if response.acquired_records.is_empty() {
                 continue;
             }
@@ -256,7 +256,7 @@ impl Session {
             // Unreadable records are released, so that they reach the delivery limit.
             let without_record = if decoded.is_ok() { GAP } else { AcknowledgeType::Release as i8 };
             if let Err(error) = &decoded {
-                result = result.and(Err(error.clone()));
+                errors.push(error.clone());
             }
 
             let mut decoded = decoded.unwrap_or_default().into_iter().peekable();
@@ -286,7 +286,7 @@ impl Session {
                 self.hold_range(key, after_records, range.last_offset, vec![without_record]);
             }
         }
-        (records, result)
+        (records, errors)
     }
 
     /// Holds a range of offsets, unless it is empty.

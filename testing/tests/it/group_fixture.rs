@@ -148,12 +148,16 @@ impl Fixture {
     /// Gives the last batch of partition 0 a codec that no client has, and a valid checksum. No broker would accept
     /// it, and the tests are built with all real codecs, so it changes the file of each replica.
     pub(crate) async fn make_last_batch_unsupported(&self) {
+        self.set_codec_of_last_batch(0, 7).await;
+    }
+
+    pub(crate) async fn set_codec_of_last_batch(&self, partition: i32, codec: u8) {
         const CRC_AT: usize = 17;
         const CODEC_AT: usize = 22;
         for broker in self.client.view().brokers.keys() {
             let directory =
                 self.client.admin().describe_log_dirs(*broker).await.expect("described").remove(0);
-            let path = format!("{}/{}-0/{:020}.log", directory.path, self.name, 0);
+            let path = format!("{}/{}-{partition}/{:020}.log", directory.path, self.name, 0);
             let mut log = std::fs::read(&path).expect("a segment");
 
             let mut last = 0..0;
@@ -161,7 +165,7 @@ impl Fixture {
                 last = last.end..last.end + header.size;
             }
             let batch = &mut log[last.clone()];
-            batch[CODEC_AT] |= 7;
+            batch[CODEC_AT] = (batch[CODEC_AT] & !7) | codec;
             let crc = crc_of(batch);
             batch[CRC_AT..][..4].copy_from_slice(&crc.to_be_bytes());
             let file = std::fs::File::options().write(true).open(path).expect("opened");

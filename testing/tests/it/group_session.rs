@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::RebalanceKind::{Assigned, Lost};
-use minikafka_client::{ConfigChange, Error, ErrorCode, Offset, TransactionError};
+use minikafka_client::{AcknowledgeType, ConfigChange, Error, ErrorCode, Offset, TransactionError};
 use minikafka_testing::{ApiKey, KafkaApi, Then};
 use tokio::runtime::Builder;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::group_fixture::{
     Fixture, MANUAL, OFTEN, all_records, next, next_error, on_any_broker, silent_during, start_cluster,
@@ -301,11 +301,53 @@ async fn a_share_consumer_outlasts_an_unexpected_error_and_stops_at_a_missing_co
     cluster.when(KafkaApi::ShareGroupHeartbeat).call(1).then(Then::Refuse(ErrorCode::UnknownServerError));
 
     let mut consumer = f.client.share_consumer().subscribe([f.name]);
-    let mut poll = async || tokio::time::timeout(TIMEOUT, consumer.poll()).await.expect("in time");
+    let mut poll = async || timeout(TIMEOUT, consumer.poll()).await.expect("in time");
     assert_eq!(poll().await.expect_err("refused").kafka_code(), Some(ErrorCode::UnknownServerError));
     assert!(matches!(poll().await, Err(Error::UnsupportedBatch { offset: 2, .. })));
     for _ in 0..2 {
         f.write(f.name, 1).await;
         assert_eq!(poll().await.expect("no second delivery of the batch")[0].record.partition.0, 1);
     }
+}
+
+#[tokio::test]
+async fn a_missing_codec_costs_each_partition_of_a_response_one_delivery() {
+    let cluster = start_cluster(1).await;
+    let f = Fixture::new(cluster.client(), "range").await;
+    let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
+    f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
+    f.write(f.name, 1).await;
+
+    // Returns the highest delivery count of each partition, and accepts the records.
+    let deliver_both = async || {
+        let mut consumer = f.client.share_consumer().subscribe([f.name]);
+        let mut counts = [0, 0];
+        while counts.contains(&0) {
+            for delivered in timeout(TIMEOUT, consumer.poll()).await.expect("in time").expect("records") {
+                let count = &mut counts[delivered.record.partition.0 as usize];
+                *count = delivered.delivery_count.max(*count);
+                consumer.acknowledge(&delivered, AcknowledgeType::Accept).expect("held");
+            }
+        }
+        consumer.close().await.expect("closed");
+        counts
+    };
+    // The broker has now loaded both share partitions, so they come in one response.
+    assert_eq!(deliver_both().await, [1, 1]);
+
+    for partition in [0, 1] {
+        f.write(f.name, partition).await;
+        f.set_codec_of_last_batch(partition, 7).await;
+    }
+    let mut consumer = f.client.share_consumer().subscribe([f.name]);
+    for _ in [0, 1] {
+        let polled = timeout(TIMEOUT, consumer.poll()).await.expect("in time");
+        assert!(matches!(polled, Err(Error::UnsupportedBatch { .. })), "{polled:?}");
+    }
+    consumer.close().await.expect("closed");
+
+    for partition in [0, 1] {
+        f.set_codec_of_last_batch(partition, 0).await;
+    }
+    assert_eq!(deliver_both().await, [2, 2]);
 }
