@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use minikafka_metadata::Listener;
 use minikafka_model::{BrokerId, DirectoryId, Mono};
 
 use crate::command::RegisterBroker;
-use crate::former_directories::addresses;
 
 /// How long an attempt is remembered. This is longer than the pause between two attempts, even if
 /// systemd restarts the process in between.
@@ -106,4 +106,10 @@ impl Duplicates {
             duplicate.keeps_trying(now) && is_proven
         })
     }
+}
+
+/// Formats listeners for a message, as `host:port,host:port`.
+pub(crate) fn addresses(listeners: &[Listener]) -> String {
+    let address = |listener: &Listener| format!("{}:{}", listener.host.escape_debug(), listener.port);
+    listeners.iter().map(address).collect::<Vec<_>>().join(",")
 }

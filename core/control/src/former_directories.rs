@@ -19,6 +19,7 @@ use minikafka_model::{BrokerId, DirectoryId, ErrorCode, WallMs};
 
 use crate::command::RegisterBroker;
 use crate::draft::Draft;
+use crate::duplicates::addresses;
 use crate::response::Refusal;
 use crate::session::Sessions;
 
@@ -156,10 +157,4 @@ fn is_same_address(listeners: &[Listener], successor: &BrokerRegistration) -> bo
         shares_listener = true;
     }
     shares_listener
-}
-
-/// Formats listeners for a message, as `host:port,host:port`.
-pub(crate) fn addresses(listeners: &[Listener]) -> String {
-    let address = |listener: &Listener| format!("{}:{}", listener.host.escape_debug(), listener.port);
-    listeners.iter().map(address).collect::<Vec<_>>().join(",")
 }

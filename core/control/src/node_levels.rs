@@ -12,6 +12,7 @@ use std::fmt;
 
 use minikafka_metadata::Image;
 use minikafka_model::ControllerId;
+use minikafka_model::error_text::LEVEL_NOT_REPORTED;
 
 use crate::session::Sessions;
 
@@ -66,7 +67,7 @@ impl fmt::Display for OldNodes {
         for Node { role, id, max_level } in self.0.iter().take(MAX_NAMED) {
             match max_level {
                 Some(level) => write!(f, "{role} {id} only supports levels up to {level}. ")?,
-                None => write!(f, "{role} {id} is down or has not reported yet. ")?,
+                None => write!(f, "{role} {id} is down or {LEVEL_NOT_REPORTED}. ")?,
             }
         }
         if self.0.len() > MAX_NAMED {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read};
 use minikafka_model::acl::{CLUSTER_NAME, ResourceType};
+use minikafka_model::error_text::QUERY_DENIED;
 use minikafka_wire::{
     add_raft_voter, alter_client_quotas, alter_partition_reassignments, alter_replica_log_dirs,
     alter_user_scram_credentials, api_versions, create_acls, create_delegation_token, delete_acls,
@@ -69,9 +70,9 @@ impl Authorize for diagnostics::DiagnosticRequest {
             access.cluster(Describe).and_then(|()| readable()),
             |response: &mut Self::Response, code| {
                 let text = if code == ErrorCode::TopicAuthorizationFailed.code() {
-                    "TOPIC_AUTHORIZATION_FAILED: records need Read on the topic"
+                    "TOPIC_AUTHORIZATION_FAILED: records need Read on the topic".to_owned()
                 } else {
-                    "CLUSTER_AUTHORIZATION_FAILED: explain and trace need Describe on the cluster"
+                    format!("{QUERY_DENIED}: explain and trace need Describe on the cluster")
                 };
                 response.invalid = diagnostics::TaggedBytes(text.into());
             },

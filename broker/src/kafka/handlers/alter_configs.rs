@@ -10,6 +10,7 @@ use minikafka_model::config::{
     Dynamic, EACH_ONCE, broker_key, check_changed_keys, check_dynamic_broker_value, is_security_key,
     is_store_key,
 };
+use minikafka_model::error_text::{THREAD_COUNT_REFUSED, UNEXPECTED_BROKER_ID};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_proto::AdminCommand;
 use minikafka_proto::cluster::config_resource::Of;
@@ -356,7 +357,7 @@ impl Broker<'_> {
         let me = self.settings.id.0;
         match name.parse::<i32>() {
             Ok(id) if id == me => Ok(id),
-            Ok(id) => Err(invalid(format!("Unexpected broker id, expected {me}, but received {id}"))),
+            Ok(id) => Err(invalid(format!("{UNEXPECTED_BROKER_ID}, expected {me}, but received {id}"))),
             Err(_) => Err(invalid(format!("Node id must be an integer, but it is: {name}"))),
         }
     }
@@ -450,9 +451,8 @@ impl Broker<'_> {
                 _ => continue,
             };
             return Err(invalid(format!(
-                "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread count \
-                 update validation \
-                 failed for {key}={then}, {problem} for configuration Invalid dynamic configuration"
+                "Invalid value org.apache.kafka.common.config.ConfigException: {THREAD_COUNT_REFUSED}{key}={then}, \
+                 {problem} for configuration Invalid dynamic configuration"
             )));
         }
         Ok(())

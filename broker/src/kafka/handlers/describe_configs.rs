@@ -8,6 +8,7 @@ use minikafka_model::config::{
     ConfigSource, Dynamic, GroupKey, KeyDef, Synonym, TopicValue, Update, broker_key, broker_keys,
     without_listener,
 };
+use minikafka_model::error_text::UNEXPECTED_BROKER_ID;
 use minikafka_wire::describe_configs::{
     self as wire, ConfigEntry, ConfigResult, ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResponse,
 };
@@ -213,7 +214,7 @@ fn own_name(name: &str, settings: &BrokerSettings) -> Result<(), Refused> {
     match name.parse::<i32>() {
         Ok(id) if id == settings.id.0 => Ok(()),
         Ok(id) => refused(format!(
-            "Unexpected broker id, expected {} or empty string, but received {id}",
+            "{UNEXPECTED_BROKER_ID}, expected {} or empty string, but received {id}",
             settings.id
         )),
         Err(_) => refused(format!("Broker id must be an integer, but it is: {name}")),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use minikafka_client::{ConfigChange, ConfigResource};
 use minikafka_lab::{Action, ActionKind, RollingRestart};
+use minikafka_model::ErrorCode;
 use minikafka_request_rules::LoggedRequest;
 use tokio::time::{Instant, sleep};
 
@@ -35,8 +36,10 @@ impl Trial<'_> {
         set_minimum("3").await?;
         self.cluster.lab.act(ActionKind::Stop.on(FOLLOWERS[1])).await?;
         self.feeder.resume();
+        let rejections =
+            [ErrorCode::NotEnoughReplicas.name(), ErrorCode::NotEnoughReplicasAfterAppend.name()];
         let is_rejected =
-            |it: &LoggedRequest| it.error.as_ref().is_some_and(|it| it.starts_with("NOT_ENOUGH_REPLICAS"));
+            |request: &LoggedRequest| request.error.as_deref().is_some_and(|name| rejections.contains(&name));
         let fail_writes = async {
             self.wait_for("a write fails with NOT_ENOUGH_REPLICAS", async || {
                 self.has_request(since, is_rejected)
