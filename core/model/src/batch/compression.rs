@@ -227,6 +227,17 @@ mod tests {
         }
     }
 
+    /// Kafka 4.4 accepts such a frame, and logs may hold one.
+    #[cfg(feature = "lz4")]
+    #[test]
+    fn an_lz4_frame_may_end_with_an_empty_block() {
+        const EMPTY_UNCOMPRESSED_BLOCK: &[u8] = &[0, 0, 0, 0x80];
+        let packed = CompressionType::Lz4.compress(b"records").expect("compressed");
+        let (blocks, end_mark) = packed.split_at(packed.len() - 4);
+        let frame = [blocks, EMPTY_UNCOMPRESSED_BLOCK, end_mark].concat();
+        assert_eq!(CompressionType::Lz4.decompress(&frame, 100).expect("read"), b"records");
+    }
+
     #[cfg(feature = "snappy")]
     #[test]
     fn snappy_is_read_without_its_framing_too() {
