@@ -5,7 +5,7 @@
 //! last has left. In between, it is a consumer group that also serves classic members. The generation becomes
 //! the epoch and back, so that the members' requests stay valid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_metadata::Image;
 use minikafka_model::ErrorCode;
@@ -51,6 +51,13 @@ pub(crate) fn upgrade(
     for (id, member) in &group.members {
         members.insert(id.clone(), upgrade_member(member, group.generation, op.cx.image).map_err(reject)?);
     }
+
+    // A consumer group frees a partition as soon as one owner gives it up, so there must be no second.
+    let mut assigned = BTreeSet::new();
+    if !members.values().flat_map(|member| &member.target).all(|partition| assigned.insert(*partition)) {
+        return Err(reject("a partition is assigned to more than one member"));
+    }
+
     let value_bytes: Option<usize> = members.values().map(Member::stored_bytes).sum();
     if !value_bytes.is_some_and(|bytes| is_atomic(op, &members, bytes)) {
         return Err(reject("its records would exceed max.message.bytes of the offsets topic"));

@@ -101,3 +101,16 @@ fn an_upgrade_that_does_not_fit_in_a_batch_is_rejected() {
     }
     assert_eq!(f.beat(first_beat("new")), Err(ErrorCode::GroupIdNotFound));
 }
+
+/// Kafka 4.4 refuses it too, with UNKNOWN_SERVER_ERROR.
+#[test]
+fn a_partition_with_two_owners_prevents_the_upgrade() {
+    for (second, error) in [([2, 3], Some(ErrorCode::GroupIdNotFound)), ([3, 4], None)] {
+        let mut f = Fixture::new(&[]);
+        let a = f.stable_member();
+        let (b, _) = f.start_member();
+        f.join(join(&a, &[])).unwrap();
+        f.sync(&a, 2, &[(&a, assignment(&[0, 1, 2])), (&b, assignment(&second))]).unwrap();
+        assert_eq!(f.beat(first_beat("new")).err(), error);
+    }
+}
