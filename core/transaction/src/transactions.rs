@@ -173,6 +173,10 @@ impl StateMachine for Transactions {
                 record::write(cx, &id, None);
                 self.entries.remove(&id);
             } else {
+                // The tick may run the held requests, which were admitted under older metadata.
+                if is_replaced(cx, &id) {
+                    entry.fail_held(cx, ErrorCode::NotCoordinator);
+                }
                 entry.tick(cx, &self.config);
                 self.schedule.insert(entry);
             }

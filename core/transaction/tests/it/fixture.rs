@@ -139,6 +139,22 @@ impl Fixture {
         self.advance(0);
     }
 
+    /// Gives the shard's partition another leader in the metadata. Its replica does not learn of that.
+    pub(crate) fn elect_successor(&mut self) {
+        let id = TopicId(Uuid(101));
+        let replicas = vec![BrokerId(2)];
+        let state = PartitionState {
+            leader_epoch: LeaderEpoch(self.log.epoch + 1),
+            ..PartitionState::created(replicas.clone(), vec![None], replicas)
+        };
+        let at = TopicPartition { topic: id, partition: PartitionIndex(0) };
+
+        let position = Position { offset: self.image.offset().unwrap().next(), term: Term(1) };
+        self.image.draft(position, &Record::Topic { id, name: "__transaction_state".into() }).unwrap();
+        self.image.draft(position, &Record::Partition { at, state }).unwrap();
+        self.image.advance(position);
+    }
+
     /// Loads a producer in the last epoch that a client can have.
     pub(crate) fn exhaust_epochs(&mut self) -> Producer {
         let value = TransactionValue {

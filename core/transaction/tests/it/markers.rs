@@ -123,3 +123,22 @@ fn a_coordinator_with_old_metadata_confirms_nothing() {
         Body::Add { producer, partitions: Vec::new(), mode: AddMode::Verify, min_coordinator_epoch: 1 };
     assert_eq!(f.call(body), Err(ErrorCode::NotCoordinator));
 }
+
+#[test]
+fn a_replaced_coordinator_runs_no_held_request() {
+    for (is_replaced, error) in [(false, None), (true, Some(ErrorCode::NotCoordinator))] {
+        // An empty transaction has no markers, so it completes as soon as its abort is committed.
+        let (mut f, producer) = Fixture::new(true);
+        f.log.frozen_at = Some(f.log.end);
+        f.send(Body::End { producer, commit: false, v2: true });
+        let held = f.send(add(Producer::new(1, 1), AddMode::Implicit, &[0]));
+        assert!(f.is_waiting(held));
+
+        if is_replaced {
+            f.elect_successor();
+        }
+        f.log.frozen_at = None;
+        f.advance(0);
+        assert_eq!(f.result(held).err(), error);
+    }
+}
