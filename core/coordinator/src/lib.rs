@@ -23,7 +23,7 @@
 //! |---|---|---|
 //! | The leadership ends | Drops its state. The next leader replays the log | NOT_COORDINATOR |
 //! | An append fails | Rolls back by loading the log again, after a backoff | NOT_COORDINATOR |
-//! | The high watermark stops | Keeps its state | COORDINATOR_NOT_AVAILABLE after the write timeout |
+//! | The high watermark stops | Keeps its state | Held responses time out with COORDINATOR_NOT_AVAILABLE |
 //!
 //! In each case, the records of a failed request may still commit.
 //!

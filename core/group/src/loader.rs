@@ -230,7 +230,7 @@ impl GroupRecords {
         }
     }
 
-    /// A member exists if its metadata does. Its other two records are written only when they first change.
+    /// A member exists if its metadata does. It may have no target or current assignment yet.
     fn into_consumer_group(self, group: &ConsumerGroupMetadata) -> ConsumerGroup {
         let members = self.members.into_iter().map(|(id, metadata)| {
             let target =

@@ -1,8 +1,8 @@
 //! What holds for each decision of `reconcile.rs`. Debug builds check it.
 //!
-//! Together, these rules keep the coordinator from giving one partition to two members. They speak of steps
-//! and not of the state, because a group can begin with two owners: an upgrade takes over whatever the leader
-//! of the classic group had assigned.
+//! If no partition has two owners, these rules keep it so. They speak of steps and not of the state, because
+//! a group may have inherited two owners from the leader of a classic group. Such a partition counts as free
+//! as soon as either owner gives it up.
 
 use std::collections::BTreeMap;
 

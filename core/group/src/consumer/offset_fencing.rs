@@ -1,5 +1,5 @@
-//! Fences the offset requests of a consumer group's members by their member epoch, so that a former owner of
-//! a partition cannot overwrite the offset of the new one. `offset_requests.rs` calls it.
+//! Fences the offset requests of a consumer group's members by their member epoch, so that a late commit of a
+//! partition's former owner cannot overwrite the offset of the new one. `offset_requests.rs` calls it.
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::offset_commit::OffsetCommitRequest;

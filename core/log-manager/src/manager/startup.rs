@@ -90,8 +90,8 @@ impl<H: Clone> LogManager<H> {
             ..Logs::new(self.config.broker, image)
         };
 
-        // The doubts and the metadata position are saved before any log changes. The strays are renamed
-        // before logs are created, which may need their names.
+        // The doubts and the metadata position are saved first, unless the disk is full. The strays are
+        // renamed before logs are created, which may need their names.
         self.save_superseded_logs(rt, &mut logs);
         self.checkpoint_history(rt, &logs);
         self.checkpoint_metadata(rt, &logs.image);
