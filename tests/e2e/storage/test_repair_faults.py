@@ -11,6 +11,7 @@ from config_support import Log, restart
 from damaged_logs import (
     CORRUPT_MESSAGE,
     RECORDS,
+    SCRUB_INTERVAL,
     SCRUB_RATE,
     VALUES,
     blocked,
@@ -301,3 +302,28 @@ def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(c):
     assert codec.batches(fetch(log.broker, log.name, 2)["Records"])[0]["base"] == 2
     assert b"stale" not in contents(log.directory)
     delete(c, log.name)
+
+
+def test_a_repair_goes_on_when_retention_deletes_the_damage_of_its_copy(c, topic):
+    def stage():
+        return (c.state(topic, 0, 1)["repair"] or {}).get("stage")
+
+    node, source = c.brokers[1], c.brokers[2]
+    retention = {"log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}
+    restart(node, retention | {SCRUB_RATE: 1 << 20, SCRUB_INTERVAL: 100})
+    fill(c, topic)
+    start_slow_repair(c, topic, -2)
+    wait("the copy has records", lambda: c.state(topic, 0, 1)["high_watermark"] > 0)
+    source.stop()
+    damage(c, topic, 1, 0)
+    wait("the damaged copy has no source", lambda: stage() == "blocked")
+
+    assert configure(node, TOPIC, topic, retention_ms=1)[0] == 0
+    wait("the damage is deleted", lambda: stage() != "blocked")
+    assert c.state(topic, 0, 1)["log_end_offset"] < END
+    assert (stage(), kinds(c, topic, 1).count("repair_completed")) == ("copying", 0)
+
+    lift_throttle(c, topic)
+    start(source)
+    wait("the repair ends", lambda: stage() is None and "repair_completed" in kinds(c, topic, 1))
+    assert kinds(c, topic, 1).count("repair_completed") == 1

@@ -304,8 +304,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Reports the repair as blocked, once. It ends the repair instead if the log start has passed the
-    /// damage.
+    /// Reports the repair as blocked, once. If the log start has passed the damage, it clears that instead.
     fn await_successor(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -316,7 +315,7 @@ impl<H: Clone> LogManager<H> {
         // With a successor, even that damage is repaired, because it can still stop the cleaner.
         if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
             logs.unhealthy.remove(&hosted.at);
-            self.repaired(rt, hosted, Ending::DamageDeleted.reason());
+            self.report_damage_cleared(rt, logs, hosted, Ending::DamageDeleted.reason());
         } else if self.set_stage(rt, hosted.at, RepairStage::Blocked, &reason) {
             let topic = hosted.topic.to_string();
             rt.emit(LogEvent::RepairBlocked { topic, partition: hosted.at.partition.0, reason });
@@ -356,16 +355,20 @@ impl<H: Clone> LogManager<H> {
         logs.unhealthy.remove(&hosted.at);
         logs.unverified.remove(&hosted.at);
         rt.update(&hosted.handle, Replica::accept_log_end);
+        self.report_damage_cleared(rt, logs, hosted, reason);
 
+        // Worse damage may have been found meanwhile.
+        self.queue_task(rt, Task::InspectDamage, hosted.at);
+        Ok(())
+    }
+
+    /// Reports that a log is no longer damaged. If it is the copy of an earlier repair, that repair goes on.
+    fn report_damage_cleared(&self, rt: &impl Runtime, logs: &Logs<H>, hosted: &Hosted<H>, reason: &str) {
         if logs.copying.contains_key(&hosted.at) {
             self.set_stage(rt, hosted.at, RepairStage::Copying, reason);
         } else {
             self.repaired(rt, hosted, reason);
         }
-
-        // Worse damage may have been found meanwhile.
-        self.queue_task(rt, Task::InspectDamage, hosted.at);
-        Ok(())
     }
 
     /// Renames the damaged log to `*-damaged`, and follows the leader with an empty one.
