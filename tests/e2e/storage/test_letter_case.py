@@ -1,6 +1,7 @@
 """On a disk that ignores letter case, no topic gets the directory of another. exFAT stands in for a Mac's disk."""
 
 import contextlib
+import shutil
 import subprocess
 
 import pytest
@@ -126,4 +127,39 @@ def test_a_directory_that_an_older_release_has_relabelled_returns_to_its_topic(e
 
         restart(node, on_exfat)
         assert "The log was shared with topic Orders" in node.log()
+        assert values(c, "orders") == [b"kept"]
+
+
+def test_metadata_that_went_backwards_relabels_no_directory(tmp_path):
+    with small_cluster() as c:
+        node, controller = c.brokers[1], c.controllers[101]
+        for topic in ("orders", "Orders"):
+            c.create(topic, [[1]])
+        node.stop()
+        controller.stop()
+        shutil.copytree(controller.data, tmp_path / "older")
+        c.heal()
+        delete(node, "orders")
+        produce_all(c.bootstrap, c.create("orders", [[1]]), [b"kept"])
+        node.stop()
+
+        # As release 0.2.0 leaves a shared directory. With the first file, any disk seems to ignore case.
+        (node.data / "META.PROPERTIES").touch()
+        (node.data / "minikafka-used-ids").unlink()
+        shutil.copy(node.data / "Orders-0" / "partition.metadata", node.data / "orders-0")
+        shutil.rmtree(node.data / "Orders-0")
+
+        def start_with_metadata(restored, replaced):
+            controller.stop()
+            shutil.move(controller.data, tmp_path / replaced)
+            shutil.move(tmp_path / restored, controller.data)
+            controller.start()
+            node.start()
+
+        start_with_metadata("older", replaced="latest")
+        assert node.gone(30) != 0 and "No log was changed" in node.log()
+
+        start_with_metadata("latest", replaced="older")
+        node.ready()
+        assert not list(node.data.glob("*-stray"))
         assert values(c, "orders") == [b"kept"]

@@ -40,7 +40,7 @@ struct LoadPlan {
 impl<H: Clone> LogManager<H> {
     /// Opens this broker's logs at start-up, and gives each its role.
     ///
-    /// It fails, and opens no log, if `image` lacks metadata that this broker had applied before.
+    /// It fails, and changes no log, if `image` lacks metadata that this broker had applied before.
     pub(super) fn load(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -52,15 +52,18 @@ impl<H: Clone> LogManager<H> {
         for event in events {
             rt.emit(event);
         }
-        self.reclaim_shared_directories(rt, &image, &mut partitions);
 
-        let LoadPlan { sources, wiped_leaders, copying } =
-            self.plan_load(rt, &image, &mut partitions, &damaged, is_older_copy);
+        // Before the check, which forgets the checkpoint if the operator has accepted a loss.
+        let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
         lock(&self.metadata_checkpoint).check(
             &*self.store.disk,
             image.broker_epoch(),
             fingerprint(&image),
         )?;
+
+        self.reclaim_shared_directories(rt, &image, &mut partitions);
+        let LoadPlan { sources, wiped_leaders, copying } =
+            self.plan_load(rt, &image, &mut partitions, &damaged, wiped, is_older_copy);
         // These entries tell the next start, too, that the logs are missing.
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
             self.directory_error(rt, &error);
@@ -116,10 +119,10 @@ impl<H: Clone> LogManager<H> {
         image: &RegisteredImage,
         directories: &mut BTreeMap<CheckpointName, PartitionDir>,
         damaged: &[DamagedCopy],
+        wiped: bool,
         is_older_copy: bool,
     ) -> LoadPlan {
         // A wiped disk or a backup can lack a log without any checkpoint entry to show it.
-        let wiped = directories.is_empty() && lock(&self.metadata_checkpoint).is_absent();
         let may_lack_logs = wiped || is_older_copy;
         seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
 
