@@ -204,6 +204,8 @@ async fn a_stock_grpc_client_can_read_a_large_fetch() {
         partitions: vec![replica::FetchPartition { topic_id, ..Default::default() }],
         max_bytes: 5 << 20,
         max_partition_bytes: 5 << 20,
+        // Without a wait, a read that takes over 100 ms would go into the next response.
+        max_wait_ms: 60_000,
         ..Default::default()
     };
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
