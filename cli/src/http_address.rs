@@ -17,4 +17,3 @@ pub(crate) fn http_token() -> Option<String> {
     let values = variables.into_iter().filter_map(|name| std::env::var(name).ok());
     values.map(|token| token.trim().to_owned()).find(|token| !token.is_empty())
 }
-

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use strum::{VariantArray};
+use strum::VariantArray;
 use uuid::Uuid;
 
 /// One of Kafka's serializers, such as `LongSerializer`.
