@@ -259,14 +259,14 @@ impl Offload {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
 
-        // The connection sleeps until a detached task has ended, so that task would wait here forever.
-        if DETACHED.try_get().is_ok() {
-            return offloaded;
-        }
-
         // One yield may not be enough: the thread changes only between two polls of the connection, and one
         // of those may poll this future several times.
         while !self.0.is_on_pool.load(Ordering::Relaxed) {
+            // The connection sleeps until a detached task has ended, so that task would wait here forever.
+            // A response can become detached after its first poll.
+            if DETACHED.try_get().is_ok() {
+                break;
+            }
             tokio::task::yield_now().await;
         }
         offloaded
