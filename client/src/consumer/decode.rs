@@ -8,6 +8,7 @@
 //! of each aborted transaction, and that producer's batches are hidden from there to its abort marker.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -307,25 +308,37 @@ impl Fetched {
     }
 }
 
-/// Decodes all records of a response at once, for the share consumer. One unreadable batch fails them all.
+/// Decodes all records of a response at once, for the share consumer. Returns them with the first error of each
+/// kind. It reads on after an unreadable batch, or the records beside it would use up their deliveries unseen.
 pub(crate) fn decode_all(
     place: PartitionKey,
     bytes: &Bytes,
     check_crcs: bool,
-) -> Result<Vec<(ConsumerRecord, TimestampType)>, Error> {
+) -> (Vec<(ConsumerRecord, TimestampType)>, Vec<Error>) {
     let mut records = Vec::new();
-    if let Some((mut fetched, _)) = Fetched::new(place, bytes, Offset::ZERO, Vec::new(), check_crcs)? {
-        loop {
-            match fetched.step()? {
-                Step::Record(record, _) => {
-                    records.extend(fetched.timestamp_type().map(|kind| (record, kind)));
+    let mut errors = Vec::new();
+    let mut fetched = match Fetched::new(place, bytes, Offset::ZERO, Vec::new(), check_crcs) {
+        Ok(Some((fetched, _))) => fetched,
+        Ok(None) => return (records, errors),
+        Err(error) => return (records, vec![error]),
+    };
+
+    loop {
+        match fetched.step() {
+            Ok(Step::Record(record, _)) => {
+                records.extend(fetched.timestamp_type().map(|kind| (record, kind)));
+            }
+            Ok(Step::Passed(_)) => {}
+            Ok(Step::End) => return (records, errors),
+            Err(error) => {
+                fetched.skip_batch();
+                let is_new_kind = errors.iter().all(|earlier| discriminant(earlier) != discriminant(&error));
+                if is_new_kind {
+                    errors.push(error);
                 }
-                Step::Passed(_) => {}
-                Step::End => break,
             }
         }
     }
-    Ok(records)
 }
 
 /// The messages with magic 0 or 1 at the start of a response, which this client cannot decode.

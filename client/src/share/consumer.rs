@@ -107,7 +107,7 @@ pub struct ShareConsumer {
     /// Partitions with a batch that this program cannot decompress. Each fetch would use up a delivery of its
     /// records, until the broker archives them.
     stopped: Partitions,
-    /// Why partitions have just stopped. These are returned after the other records of the same response.
+    /// The errors of unreadable batches. These are returned after the other records of the same response.
     unreported: VecDeque<Error>,
     /// The sessions that are not in `fetches`.
     idle: BTreeMap<BrokerId, Session>,
@@ -269,11 +269,18 @@ impl ShareConsumer {
 
         let mut other_error = None;
         for error in errors {
-            if let Error::UnsupportedBatch { topic, partition, .. } = &error {
-                self.stopped.insert((topic.clone(), *partition));
-                self.unreported.push_back(error);
-            } else {
-                other_error.get_or_insert(error);
+            match &error {
+                Error::UnsupportedBatch { topic, partition, .. } => {
+                    self.stopped.insert((topic.clone(), *partition));
+                    self.unreported.push_back(error);
+                }
+                // The batch may come with other records each time, until the broker archives it.
+                Error::Corrupt { .. } | Error::UnsupportedFormat { .. } if !records.is_empty() => {
+                    self.unreported.push_back(error);
+                }
+                _ => {
+                    other_error.get_or_insert(error);
+                }
             }
         }
         let Some(error) = other_error else { return Ok(records) };

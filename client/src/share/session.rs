@@ -251,15 +251,13 @@ impl Session {
             }
 
             let partition = (self.topic_name(topic_id).into(), PartitionIndex(response.partition_index));
-            let decoded =
+            let (decoded, unreadable) =
                 decode_all(partition, &response.records.into_bytes(), self.link.shared.config.check_crcs);
             // Unreadable records are released, so that they reach the delivery limit.
-            let without_record = if decoded.is_ok() { GAP } else { AcknowledgeType::Release as i8 };
-            if let Err(error) = &decoded {
-                errors.push(error.clone());
-            }
+            let without_record = if unreadable.is_empty() { GAP } else { AcknowledgeType::Release as i8 };
+            errors.extend(unreadable);
 
-            let mut decoded = decoded.unwrap_or_default().into_iter().peekable();
+            let mut decoded = decoded.into_iter().peekable();
             for range in response.acquired_records {
                 let mut types = Vec::new();
                 while let Some((record, timestamp_type)) =

@@ -303,6 +303,7 @@ async fn a_share_consumer_outlasts_an_unexpected_error_and_stops_at_a_missing_co
     let mut consumer = f.client.share_consumer().subscribe([f.name]);
     let mut poll = async || timeout(TIMEOUT, consumer.poll()).await.expect("in time");
     assert_eq!(poll().await.expect_err("refused").kafka_code(), Some(ErrorCode::UnknownServerError));
+    assert_eq!(poll().await.expect("the records before the batch").len(), 2);
     assert!(matches!(poll().await, Err(Error::UnsupportedBatch { offset: 2, .. })));
     for _ in 0..2 {
         f.write(f.name, 1).await;
@@ -350,4 +351,33 @@ async fn a_missing_codec_costs_each_partition_of_a_response_one_delivery() {
         f.set_codec_of_last_batch(partition, 0).await;
     }
     assert_eq!(deliver_both().await, [2, 2]);
+}
+
+#[tokio::test]
+async fn a_share_consumer_delivers_the_records_around_an_unreadable_batch() {
+    const GZIP: u8 = 1;
+    const UNKNOWN: u8 = 7;
+
+    let cluster = start_cluster(1).await;
+    for codec in [GZIP, UNKNOWN] {
+        let f = Fixture::new(cluster.client(), "range").await;
+        let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
+        f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
+        f.set_codec_of_last_batch(0, codec).await;
+        f.write(f.name, 0).await;
+
+        let mut consumer = f.client.share_consumer().subscribe([f.name]);
+        let mut poll = async || timeout(TIMEOUT, consumer.poll()).await.expect("in time");
+        let records = poll().await.expect("the readable records");
+        let offsets: Vec<i64> = records.iter().map(|delivered| delivered.record.offset.0).collect();
+        assert_eq!(offsets, [0, 1, 3]);
+
+        // New records must not hide the error.
+        f.write(f.name, 0).await;
+        match (codec, poll().await) {
+            (GZIP, Err(Error::Corrupt { offset: 2, .. })) => {}
+            (UNKNOWN, Err(Error::UnsupportedBatch { offset: 2, .. })) => {}
+            other => panic!("{other:?}"),
+        }
+    }
 }
