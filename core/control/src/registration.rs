@@ -39,7 +39,7 @@ impl Draft<'_> {
         // A later refusal would leave the previous incarnation without a session, and nothing would fence it.
         let record = fenced_registration(request.clone(), BrokerEpoch(self.at.next.offset.0));
         if let Err(refusal) = check_registration_size(record) {
-            return Response::Refused(refusal);
+            return self.refuse_registration(sessions, &request, refusal);
         }
 
         sessions.duplicates.record_registration(&request);

@@ -1,7 +1,9 @@
 //! Many legal changes cannot add up to a snapshot that nodes refuse.
 
 use crate::world::World;
-use minikafka_control::{Command, ConfigOp, Faults, IncrementalAlterConfigs, NamedResource, Response};
+use minikafka_control::{
+    Command, ConfigOp, ControlEvent, Decision, Faults, IncrementalAlterConfigs, NamedResource, Response,
+};
 use minikafka_metadata::{encode_snapshot, snapshot_len};
 use minikafka_model::{BrokerId, ErrorCode};
 
@@ -48,8 +50,9 @@ fn a_broker_is_fenced_although_its_successor_has_an_oversized_registration() {
     world.now = world.now.after(2 * world.control.config().session_timeout);
     let mut oversized = world.registration(broker, true);
     oversized.rack = Some("r".repeat(40_000));
-    let response = world.command(Command::RegisterBroker(oversized)).answer;
+    let Decision { answer: response, events, .. } = world.command(Command::RegisterBroker(oversized));
     assert!(matches!(response, Response::Refused(refusal) if refusal.code == ErrorCode::InvalidRegistration));
+    assert!(matches!(events[..], [ControlEvent::RegistrationRefused { .. }]), "{events:?}");
 
     world.tick();
     assert!(!world.image.is_active(broker));
