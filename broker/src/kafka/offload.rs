@@ -23,7 +23,6 @@ use minikafka_metadata::Image;
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 /// How long a connection works before the other tasks of its thread get a turn.
@@ -159,7 +158,8 @@ impl Workers {
     }
 }
 
-/// One connection's access to the workers.
+/// One connection's access to the workers. Only the connection's own task may use it: another task would wait
+/// forever for the connection to change threads.
 #[derive(Debug, Clone)]
 pub(crate) struct Offload(Arc<Shared>);
 
@@ -172,19 +172,6 @@ struct Shared {
     is_on_pool: AtomicBool,
     /// When the last long read ended. The connection stays on the pool for [`LONG_READS_LAST`] after it.
     last_long_read: Mutex<Option<Instant>>,
-}
-
-tokio::task_local! {
-    /// Set in the tasks of [`spawn_detached`].
-    static DETACHED: ();
-}
-
-/// Completes a response in a task of its own, as the lab's request rules need. Only the connection's task can
-/// change threads, so this one does its expensive work in place.
-pub(super) fn spawn_detached<T: Send + 'static>(
-    response: impl Future<Output = T> + Send + 'static,
-) -> JoinHandle<T> {
-    tokio::spawn(DETACHED.scope((), response))
 }
 
 /// Keeps the connection off its network thread until it is dropped.
@@ -254,7 +241,7 @@ impl Offload {
         *self.0.last_long_read.lock() = Some(Instant::now());
     }
 
-    /// Returns once the connection's task is polled on the blocking pool, or at once in a detached task.
+    /// Returns once the connection's task is polled on the blocking pool.
     async fn leave_network_thread(&self) -> Offloaded {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
@@ -262,11 +249,6 @@ impl Offload {
         // One yield may not be enough: the thread changes only between two polls of the connection, and one
         // of those may poll this future several times.
         while !self.0.is_on_pool.load(Ordering::Relaxed) {
-            // The connection sleeps until a detached task has ended, so that task would wait here forever.
-            // A response can become detached after its first poll.
-            if DETACHED.try_get().is_ok() {
-                break;
-            }
             tokio::task::yield_now().await;
         }
         offloaded

@@ -25,8 +25,8 @@ const MIN_SHARE: usize = 1 << 20;
 const MIN_CONNECTION_BYTES: usize = 64 << 10;
 const MAX_CONNECTION_BYTES: usize = 16 << 20;
 
-/// The budget of one broker.
-#[derive(Debug, Default)]
+/// The budget of one broker. Its clones share one count.
+#[derive(Debug, Default, Clone)]
 pub(crate) struct ResponseBudget {
     /// The bytes of all encoded responses that are not completely sent, and of all reservations.
     unsent: Arc<AtomicUsize>,

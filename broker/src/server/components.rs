@@ -164,6 +164,7 @@ impl Components {
                 Arc::clone(&self.diagnostics),
             )),
             interceptor: Interceptor {
+                budget: ResponseBudget::new(Arc::clone(&self.diagnostics.metrics.unsent_response_bytes)),
                 broker: self.id.0,
                 clock: self.clock,
                 faults: Arc::clone(&self.settings.request_faults),

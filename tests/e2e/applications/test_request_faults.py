@@ -9,6 +9,7 @@ from clients import ask, codec
 from cluster import BINARY, Cluster, eventually, probe
 from confluent_kafka import Consumer, Producer, TopicPartition
 from lab_client import Lab, request
+from metrics import Metrics
 from stored_batches import producer_epochs
 
 NOT_ENOUGH_REPLICAS, NOT_LEADER, OUT_OF_ORDER, INVALID_RECORD = 19, 6, 45, 87
@@ -158,6 +159,23 @@ def test_a_delayed_fetch_responds_after_a_large_read(c, mk, topic):
     wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
     response = ask(c.brokers[1], "Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
     assert len(response["Responses"][0]["Partitions"][0]["Records"]) > 500_000
+
+
+def test_a_delayed_fetch_counts_as_unsent_until_its_client_leaves(c, mk, topic):
+    c.create(topic, [[1]])
+    broker = c.brokers[1]
+    mk("lab", "fail", "fetch", "--topic", topic, "--delay", "5m")
+    assert write(broker, topic, value=bytes(500_000)) == [0]
+
+    def unsent():
+        return Metrics(broker)("minikafka_unsent_response_bytes")
+
+    wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
+    connection = probe.Conn(broker.address())
+    connection.send("Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
+    eventually("the response is counted", lambda: 500_000 < unsent() < 600_000, 30)
+    connection.s.close()
+    eventually("the response is freed", lambda: unsent() == 0, 30)
 
 
 @pytest.mark.parametrize(("fault", "stored"), [("--lose-response", 1), ("--disconnect", 0)])

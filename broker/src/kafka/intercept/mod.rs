@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use minikafka_model::ErrorCode;
 use minikafka_node::Clock;
 use minikafka_request_rules::{LAB_CLIENT_ID, LoggedRequest, RuleAction};
@@ -16,8 +17,8 @@ use minikafka_wire::{ApiKey, Frame, RequestFrame};
 use super::client::Client;
 use super::cluster_view::ClusterView;
 use super::fetch_sessions::FetchSessions;
-use super::offload::spawn_detached;
 use super::reply::{CloseReason, Reply};
+use super::response_budget::ResponseBudget;
 use crate::diagnostics::Diagnostics;
 use crate::metadata_cache::MetadataCache;
 use crate::replica_manager::ReplicaManager;
@@ -39,6 +40,7 @@ const LOGGED: &[ApiKey] = &[
 
 #[derive(Debug)]
 pub(crate) struct Interceptor {
+    pub(crate) budget: ResponseBudget,
     pub(crate) broker: i32,
     pub(crate) clock: Clock,
     pub(crate) faults: Arc<RequestFaults>,
@@ -60,6 +62,7 @@ pub(super) enum Interception {
 /// What remains to be done when a request has its response.
 pub(super) struct After {
     api: ApiKey,
+    budget: ResponseBudget,
     clock: Clock,
     faults: Arc<RequestFaults>,
     entry: LoggedRequest,
@@ -93,6 +96,7 @@ impl Interceptor {
         let failure = hit.as_ref().and_then(|hit| Some((Arc::clone(&hit.rule), hit.rule.error_code()?)));
         let mut after = Box::new(After {
             api: request.key,
+            budget: self.budget.clone(),
             clock: self.clock,
             faults: Arc::clone(&self.faults),
             entry: LoggedRequest { time_ms, broker: self.broker, fault, ..subject.log_entry() },
@@ -149,8 +153,8 @@ impl After {
                 self.log(frame.error());
                 Ok(Reply::Now(frame))
             }
-            Ok(Reply::Now(frame)) => Ok(self.later(std::future::ready(Ok(frame)))),
-            Ok(Reply::Later(response)) => Ok(self.later(response)),
+            Ok(Reply::Now(frame)) => self.later(std::future::ready(Ok(frame))),
+            Ok(Reply::Later(response)) => self.later(response),
             Ok(Reply::Nothing) if closes => self.apply(Err(CloseReason::Injected)),
             other => {
                 self.log(None);
@@ -162,17 +166,28 @@ impl After {
     fn later(
         self: Box<Self>,
         response: impl Future<Output = Result<Frame, CloseReason>> + Send + 'static,
-    ) -> Reply {
+    ) -> Result<Reply, CloseReason> {
+        let is_write = LOGGED.contains(&self.api);
+        let is_fetch = matches!(self.api, ApiKey::Fetch | ApiKey::ShareFetch);
+        let is_delayed = self.hit.as_ref().is_some_and(|hit| hit.rule.delay_ms.is_some());
+        let mut finish = Box::pin(self.finish(response));
+        if !is_write && !is_delayed {
+            return Ok(Reply::Later(finish));
+        }
+
+        // A fetch stays with its connection, which changes threads for large reads and frees the records when
+        // the client leaves. If they are read already, this first poll counts them and starts the delay.
+        if is_fetch {
+            return match finish.as_mut().now_or_never() {
+                Some(finished) => finished.map(Reply::Now),
+                None => Ok(Reply::Later(finish)),
+            };
+        }
+
         // A connection polls its responses one after the other, which would add up their delays. It also drops
         // them when the client dies, and a write that is still replicating would not be logged.
-        let is_write = LOGGED.contains(&self.api);
-        let is_delayed = self.hit.as_ref().is_some_and(|hit| hit.rule.delay_ms.is_some());
-        let finish = self.finish(response);
-        if !is_write && !is_delayed {
-            return Reply::Later(Box::pin(finish));
-        }
-        let task = spawn_detached(finish);
-        Reply::Later(Box::pin(async move { task.await.unwrap_or(Err(CloseReason::Injected)) }))
+        let task = tokio::spawn(finish);
+        Ok(Reply::Later(Box::pin(async move { task.await.unwrap_or(Err(CloseReason::Injected)) })))
     }
 
     async fn finish(
@@ -183,9 +198,15 @@ impl After {
         if let Some(amend) = self.amendment.take() {
             frame = amend(&frame)?;
         }
+
         let hit = self.hit.take();
+        let budget = self.budget.clone();
         self.log(frame.error());
         let Some(mut hit) = hit else { return Ok(frame) };
+
+        // The connection counts the response only after the delay.
+        let mut unsent = budget.reservation(0);
+        unsent.keep(frame.len());
         let released = match hit.rule.delay_ms {
             Some(ms) => hit.wait(Some(Duration::from_millis(ms))).await,
             None => true,
