@@ -165,8 +165,9 @@ fn names_poll_timeout(departure: &Rebalance) -> bool {
 
 /// Whether the member left when its `max.poll.interval.ms` had passed since it joined.
 fn left_at_poll_timeout(group: &GroupProgress, departure: &Rebalance) -> bool {
+    // With KIP-848 a member keeps its id, and its next join may be in the same millisecond as its departure.
     let is_its_join = |it: &&Rebalance| {
-        it.cause == RebalanceCause::Joined && it.member_id == departure.member_id && it.at <= departure.at
+        it.cause == RebalanceCause::Joined && it.member_id == departure.member_id && it.at < departure.at
     };
     let Some((join, limit)) =
         group.status.rebalances.iter().rfind(is_its_join).zip(group.max_poll_interval_ms)

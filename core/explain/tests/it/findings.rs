@@ -286,6 +286,17 @@ fn a_deployment_is_no_endless_rebalance() {
 }
 
 #[test]
+fn a_slow_member_may_rejoin_in_the_millisecond_in_which_it_left() {
+    let mut evidence = consuming(5, 1, 0, 10);
+    group(&mut evidence).max_poll_interval_ms = Some(6000);
+    let round = |ago| [change(RebalanceCause::Left, "m", ago), change(RebalanceCause::Joined, "m", ago)];
+    group(&mut evidence).status.rebalances = [19, 10, 1].map(round).concat();
+
+    let codes: Vec<_> = evaluate(&evidence).problems().map(|problem| problem.code.clone()).collect();
+    assert_eq!(codes, ["members_keep_leaving"]);
+}
+
+#[test]
 fn no_committed_offset_overflows() {
     for committed in [0, i64::MAX] {
         let mut evidence = consuming(5, 1, 0, 10);
