@@ -1,4 +1,4 @@
-"""first_failure.py BINARY: runs the README's commands up to `minikafka down`, and compares their output.
+"""first_failure.py BINARY: runs the README's `minikafka` commands up to `down`, and compares their output.
 
 It needs only Python, so that it also runs on macOS.
 """
@@ -11,13 +11,12 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/harness"))
 from manual_pages import commands, run_in, shows
 
-START = "cargo run --release -- up --lab"
-
 
 def main(binary: str) -> None:
-    steps = [(command, shown) for command, shown in commands(ROOT / "README.md") if command != "tests/run"]
+    steps = list(commands(ROOT / "README.md"))
     names = [command for command, _ in steps]
-    failure = steps[names.index(START) + 1 : names.index("minikafka down")]
+    first = next(index for index, name in enumerate(names) if name.startswith("minikafka "))
+    failure = steps[first : names.index("minikafka down")]
     assert any("NOT_ENOUGH_REPLICAS" in shown for _, shown in failure)
 
     with tempfile.TemporaryDirectory() as temporary:
