@@ -114,8 +114,13 @@ pub(super) fn advise(cells: &[CellResult], system: System) -> Vec<Advice> {
         let cell = recommended(curve, system);
         let (conditions, count) = (cell.conditions(), cell.threads);
         if let Some(load) = disturbing_load(curve) {
+            let remedy = if cell.runs.kafka.is_empty() {
+                "close them and measure again"
+            } else {
+                "Kafka's JIT compiler can be one of them, so close the others and measure without --kafka"
+            };
             let sentence = format!(
-                "{conditions}: no advice, because other programs used {load:.0} % of the CPU; close them and measure again"
+                "{conditions}: no advice, because other programs used {load:.0} % of the CPU; {remedy}"
             );
             return Advice {
                 conditions,
@@ -232,6 +237,19 @@ mod tests {
 
             let Advice { disturbed, sentence, .. } = &advise(&cells, System::Minikafka)[0];
             assert_eq!((!disturbed, sentence.contains("use num.replica.fetchers")), (is_advised, is_advised));
+        }
+    }
+
+    #[test]
+    fn the_load_may_be_kafkas_own_if_it_was_measured_too() {
+        for (kafka_runs, names_kafka) in [(vec![], false), (vec![16.0], true)] {
+            let mut cell = CellResult::example(1, 20, 17.0);
+            cell.other_load_percent = 50.0;
+            cell.figures.cpu_percent.median = 100.0;
+            cell.runs.kafka = kafka_runs;
+
+            let sentence = &advise(&[cell], System::Minikafka)[0].sentence;
+            assert_eq!(sentence.contains("without --kafka"), names_kafka, "{sentence}");
         }
     }
 
