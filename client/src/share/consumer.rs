@@ -73,6 +73,7 @@ impl ShareConsumerBuilder {
             errors,
             stopped: Partitions::new(),
             unreported: VecDeque::new(),
+            has_failed: false,
             idle: BTreeMap::new(),
             fetches: Fetches::default(),
             not_before: BTreeMap::new(),
@@ -107,8 +108,11 @@ pub struct ShareConsumer {
     /// Partitions with a batch that this program cannot decompress. Each fetch would use up a delivery of its
     /// records, until the broker archives them.
     stopped: Partitions,
-    /// The errors of unreadable batches. These are returned after the other records of the same response.
+    /// Errors that wait until the application has all acquired records, while no more are acquired. If it
+    /// exits at an error, each record that it has not seen loses a delivery, and after a few runs the last.
     unreported: VecDeque<Error>,
+    /// Whether a fetch has failed for a reason that no retry resolves.
+    has_failed: bool,
     /// The sessions that are not in `fetches`.
     idle: BTreeMap<BrokerId, Session>,
     fetches: Fetches,
@@ -132,7 +136,9 @@ impl ShareConsumer {
         let mut metadata = self.link.shared.metadata_cache.subscribe();
         loop {
             let has_all_leaders = self.start_fetches()?;
-            if let Some(error) = self.unreported.pop_front() {
+            if self.fetches.is_empty()
+                && let Some(error) = self.unreported.pop_front()
+            {
                 return Err(error);
             }
 
@@ -225,7 +231,8 @@ impl ShareConsumer {
 
         let mut wanted: BTreeMap<BrokerId, BTreeSet<Key>> = BTreeMap::new();
         let mut has_all_leaders = true;
-        for (topic_id, index) in assignment {
+        let is_acquiring = self.unreported.is_empty();
+        for (topic_id, index) in assignment.into_iter().filter(|_| is_acquiring) {
             let name = names.get(&topic_id);
             if name.is_some_and(|name| self.is_stopped(name, index)) {
                 continue;
@@ -237,8 +244,8 @@ impl ShareConsumer {
             }
         }
 
-        // A broker that no longer leads any of them gets one more fetch, which acknowledges the session's
-        // records and removes its partitions.
+        // A session without wanted partitions gets one more fetch, which acknowledges its records and removes
+        // its partitions.
         for session in self.idle.values().filter(|session| !session.is_unused()) {
             wanted.entry(session.broker).or_default();
         }
@@ -292,7 +299,17 @@ impl ShareConsumer {
 
         // The records must reach the application, or the next poll would accept them unseen. A lasting error
         // comes again with a later fetch.
-        if is_transient(&error) || !records.is_empty() { Ok(records) } else { Err(error) }
+        if is_transient(&error) || !records.is_empty() {
+            return Ok(records);
+        }
+
+        // An application that has outlived such an error may get one with every fetch. Waiting for the other
+        // brokers each time would starve their partitions.
+        if std::mem::replace(&mut self.has_failed, true) {
+            return Err(error);
+        }
+        self.unreported.push_back(error);
+        Ok(records)
     }
 }
 

@@ -36,6 +36,11 @@ pub(super) struct Fetches {
 }
 
 impl Fetches {
+    /// Whether no fetch is in flight, and no response waits to be taken.
+    pub(super) fn is_empty(&self) -> bool {
+        self.busy.is_empty()
+    }
+
     pub(super) fn is_busy(&self, broker: BrokerId) -> bool {
         self.busy.contains_key(&broker)
     }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::RebalanceKind::{Assigned, Lost};
-use minikafka_client::{AcknowledgeType, ConfigChange, Error, ErrorCode, Offset, TransactionError};
+use minikafka_client::{
+    AcknowledgeType, ConfigChange, Error, ErrorCode, Offset, ShareConsumer, TransactionError,
+};
 use minikafka_testing::{ApiKey, KafkaApi, Then};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep, timeout};
@@ -378,6 +380,44 @@ async fn a_share_consumer_delivers_the_records_around_an_unreadable_batch() {
             (GZIP, Err(Error::Corrupt { offset: 2, .. })) => {}
             (UNKNOWN, Err(Error::UnsupportedBatch { offset: 2, .. })) => {}
             other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_share_consumer_that_exits_at_an_error_costs_no_other_record_a_delivery() {
+    // With three brokers, the other partition has a fetch of its own.
+    for brokers in [1, 3] {
+        let cluster = start_cluster(brokers).await;
+        let f = Fixture::new(cluster.client(), "range").await;
+        let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
+        f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
+        f.make_last_batch_unsupported().await;
+
+        // Partition 1 has a new record at each poll.
+        let mut unseen = 0;
+        let mut poll = async |consumer: &mut ShareConsumer, write: bool| {
+            if write {
+                f.write(f.name, 1).await;
+                unseen += 1;
+            }
+            let records = timeout(TIMEOUT, consumer.poll()).await.expect("in time")?;
+            for delivered in records.iter().filter(|delivered| delivered.record.partition.0 == 1) {
+                assert_eq!(delivered.delivery_count, 1, "with {brokers} brokers: {delivered:?}");
+                unseen -= 1;
+            }
+            Ok::<_, Error>(unseen)
+        };
+
+        let mut first = f.client.share_consumer().subscribe([f.name]);
+        while poll(&mut first, true).await.is_ok() {}
+        first.close().await.expect("closed");
+
+        f.set_codec_of_last_batch(0, 0).await;
+        let mut second = f.client.share_consumer().subscribe([f.name]);
+        let mut left = poll(&mut second, true).await.expect("records");
+        while left > 0 {
+            left = poll(&mut second, false).await.expect("records");
         }
     }
 }
