@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use minikafka_model::ErrorCode;
 use minikafka_node::Clock;
 use minikafka_request_rules::{LAB_CLIENT_ID, LoggedRequest, RuleAction};
@@ -93,6 +92,12 @@ impl Interceptor {
             Some(mut held) => held.wait(None).await,
             None => true,
         };
+
+        // As in Kafka, a connection has one slow fetch at a time. Each would keep its records for the delay.
+        if is_fetch(request.key) && hit.as_ref().is_some_and(|hit| hit.rule.delay_ms.is_some()) {
+            client.turn.wait().await;
+        }
+
         let failure = hit.as_ref().and_then(|hit| Some((Arc::clone(&hit.rule), hit.rule.error_code()?)));
         let mut after = Box::new(After {
             api: request.key,
@@ -145,6 +150,10 @@ impl Interceptor {
     }
 }
 
+fn is_fetch(api: ApiKey) -> bool {
+    matches!(api, ApiKey::Fetch | ApiKey::ShareFetch)
+}
+
 impl After {
     pub(super) fn apply(self: Box<Self>, reply: Result<Reply, CloseReason>) -> Result<Reply, CloseReason> {
         let closes = self.amendment.is_some() || self.entry.fault == Some(RuleAction::LoseResponse);
@@ -153,8 +162,8 @@ impl After {
                 self.log(frame.error());
                 Ok(Reply::Now(frame))
             }
-            Ok(Reply::Now(frame)) => self.later(std::future::ready(Ok(frame))),
-            Ok(Reply::Later(response)) => self.later(response),
+            Ok(Reply::Now(frame)) => Ok(self.later(std::future::ready(Ok(frame)))),
+            Ok(Reply::Later(response)) => Ok(self.later(response)),
             Ok(Reply::Nothing) if closes => self.apply(Err(CloseReason::Injected)),
             other => {
                 self.log(None);
@@ -166,28 +175,21 @@ impl After {
     fn later(
         self: Box<Self>,
         response: impl Future<Output = Result<Frame, CloseReason>> + Send + 'static,
-    ) -> Result<Reply, CloseReason> {
+    ) -> Reply {
         let is_write = LOGGED.contains(&self.api);
-        let is_fetch = matches!(self.api, ApiKey::Fetch | ApiKey::ShareFetch);
         let is_delayed = self.hit.as_ref().is_some_and(|hit| hit.rule.delay_ms.is_some());
-        let mut finish = Box::pin(self.finish(response));
-        if !is_write && !is_delayed {
-            return Ok(Reply::Later(finish));
-        }
-
         // A fetch stays with its connection, which changes threads for large reads and frees the records when
-        // the client leaves. If they are read already, this first poll counts them and starts the delay.
-        if is_fetch {
-            return match finish.as_mut().now_or_never() {
-                Some(finished) => finished.map(Reply::Now),
-                None => Ok(Reply::Later(finish)),
-            };
+        // the client leaves.
+        let needs_task = is_write || (is_delayed && !is_fetch(self.api));
+        let finish = self.finish(response);
+        if !needs_task {
+            return Reply::Later(Box::pin(finish));
         }
 
         // A connection polls its responses one after the other, which would add up their delays. It also drops
         // them when the client dies, and a write that is still replicating would not be logged.
         let task = tokio::spawn(finish);
-        Ok(Reply::Later(Box::pin(async move { task.await.unwrap_or(Err(CloseReason::Injected)) })))
+        Reply::Later(Box::pin(async move { task.await.unwrap_or(Err(CloseReason::Injected)) }))
     }
 
     async fn finish(
