@@ -352,7 +352,12 @@ impl Activity {
             if terms.acks != 0 && stalls.unanswered.is_none() {
                 stalls.unanswered = first.map(|at| PendingWrite { at, terms, since: *last_seen });
             }
-            topics.take(MAX_ITEMS).for_each(|topic| remember(&mut activity.produces_to, topic));
+            for topic in topics.take(MAX_ITEMS) {
+                remember(&mut activity.produces_to, topic);
+                if transactional_id.is_some_and(|id| !id.is_empty()) {
+                    remember(&mut activity.transactional_topics, topic);
+                }
+            }
             activity.acks.extend(Some(terms.acks).filter(|acks| (-1..=1).contains(acks)));
             if let Some(idempotent) = idempotent {
                 *activity.idempotent.get_or_insert(true) &= idempotent;
@@ -397,7 +402,12 @@ impl Activity {
 
     pub(crate) fn fetches<'a>(&self, topics: impl Iterator<Item = &'a str>, read_committed: bool) {
         self.update(|State { activity, .. }, _| {
-            topics.take(MAX_ITEMS).for_each(|topic| remember(&mut activity.consumes_from, topic));
+            for topic in topics.take(MAX_ITEMS) {
+                remember(&mut activity.consumes_from, topic);
+                if !read_committed {
+                    remember(&mut activity.read_uncommitted_topics, topic);
+                }
+            }
             *activity.read_committed.get_or_insert(true) &= read_committed;
         });
     }

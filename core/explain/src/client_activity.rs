@@ -47,10 +47,16 @@ pub struct ClientActivity {
     pub idempotent: Option<bool>,
     /// The transactional ids of its writes.
     pub transactional_ids: BTreeSet<String>,
+    /// The topics of its transactional writes. Other producers may have the same identity.
+    #[serde(default)]
+    pub transactional_topics: BTreeSet<String>,
     /// The topics that it reads.
     pub consumes_from: BTreeSet<String>,
     /// Whether all of its reads were `read_committed`, if it reads.
     pub read_committed: Option<bool>,
+    /// The topics that it reads with `read_uncommitted`.
+    #[serde(default)]
+    pub read_uncommitted_topics: BTreeSet<String>,
     /// The groups that it joins or commits for.
     pub groups: BTreeSet<String>,
     /// The traffic of the last ten seconds.
@@ -176,8 +182,8 @@ pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<Broke
         });
         stalled_writes::keep_representatives(&mut activity.stalled_writes, &silent_brokers);
     }
-    let transactional = merged.values().filter(|it| !it.transactional_ids.is_empty());
-    let transactional: BTreeSet<String> = transactional.flat_map(|it| it.produces_to.clone()).collect();
+    let transactional: BTreeSet<String> =
+        merged.values().flat_map(|it| it.transactional_topics.clone()).collect();
     let clients = merged.into_iter().map(|(identity, activity)| ListedClient {
         warnings: activity.warnings(&transactional),
         identity,
@@ -195,8 +201,10 @@ impl ClientActivity {
         self.acks.extend(other.acks);
         self.idempotent = all(self.idempotent, other.idempotent);
         self.transactional_ids.extend(other.transactional_ids);
+        self.transactional_topics.extend(other.transactional_topics);
         self.consumes_from.extend(other.consumes_from);
         self.read_committed = all(self.read_committed, other.read_committed);
+        self.read_uncommitted_topics.extend(other.read_uncommitted_topics);
         self.groups.extend(other.groups);
         self.per_second.requests += other.per_second.requests;
         self.per_second.bytes_in += other.per_second.bytes_in;
@@ -233,7 +241,7 @@ impl ClientActivity {
         let refused_outsider =
             refused_commits.map(|it| it.count).sum::<u64>().min(self.commits_without_member);
         let removals = removals - refused_outsider;
-        let uncommitted = self.consumes_from.intersection(transactional).next();
+        let uncommitted = self.read_uncommitted_topics.intersection(transactional).next();
         let rejected = self.rejected_writes;
         let producers = self.producers_started;
         let warnings = [
@@ -259,7 +267,7 @@ impl ClientActivity {
                 format!("had {rejected} of its batches rejected: make sure that it checks delivery results"),
             ),
             (
-                uncommitted.is_some() && self.read_committed == Some(false),
+                uncommitted.is_some(),
                 "read_uncommitted",
                 format!(
                     "reads aborted transactions in {:?}: set isolation.level=read_committed",
@@ -339,11 +347,10 @@ mod tests {
 
     #[test]
     fn read_uncommitted_is_a_risk_only_beside_transactions() {
-        let consumes_from = ["orders".to_owned()].into();
-        let consumer = ClientActivity { consumes_from, read_committed: Some(false), ..Default::default() };
+        let orders = || ["orders".to_owned()].into();
+        let consumer = ClientActivity { read_uncommitted_topics: orders(), ..Default::default() };
         assert!(codes(vec![("a", consumer.clone()), ("b", producer(-1, true))])[0].is_empty());
-        let transactional =
-            ClientActivity { transactional_ids: ["t".to_owned()].into(), ..producer(-1, true) };
+        let transactional = ClientActivity { transactional_topics: orders(), ..producer(-1, true) };
         assert_eq!(codes(vec![("a", consumer), ("b", transactional)])[0], ["read_uncommitted"]);
     }
 

@@ -3,6 +3,7 @@
 import concurrent.futures
 import json
 import subprocess
+import time
 
 import pytest
 from clients import ask, codec
@@ -176,6 +177,29 @@ def test_a_delayed_fetch_counts_as_unsent_until_its_client_leaves(c, mk, topic):
     eventually("the response is counted", lambda: 500_000 < unsent() < 600_000, 30)
     connection.s.close()
     eventually("the response is freed", lambda: unsent() == 0, 30)
+
+
+def test_a_connection_holds_one_delayed_fetch_at_a_time(c, mk, topic):
+    c.create(topic, [[1]])
+    broker = c.brokers[1]
+    mk("lab", "fail", "fetch", "--topic", topic, "--delay", "5m")
+    assert write(broker, topic, value=bytes(100_000)) == [0]
+
+    def unsent():
+        return Metrics(broker)("minikafka_unsent_response_bytes")
+
+    wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
+    connection = probe.Conn(broker.address())
+    for _ in range(50):
+        connection.send("Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
+    eventually("the first response is counted", lambda: unsent() > 100_000, 30)
+    time.sleep(1)
+    assert unsent() < 200_000
+
+    mk("lab", "clear")
+    for _ in range(50):
+        response = connection.answer("Fetch", 12)
+        assert len(response["Responses"][0]["Partitions"][0]["Records"]) > 100_000
 
 
 @pytest.mark.parametrize(("fault", "stored"), [("--lose-response", 1), ("--disconnect", 0)])
@@ -358,6 +382,36 @@ def test_a_client_whose_writes_fail_is_listed_explained_and_in_the_headline(c, m
     assert [it["code"] for it in client["warnings"]] == ["acks_1", "not_idempotent", "writes_rejected"]
     text = mk("clients") + mk("explain", topic)
     assert "set acks=all" in text and "\x1b" not in text
+
+
+def test_clients_that_share_an_id_are_warned_only_of_the_transactions_that_they_read(c, mk, topic):
+    plain, transactional = f"{topic}-plain", f"{topic}-transactional"
+    for name in (plain, transactional):
+        c.create(name, [[1]])
+    settings = {"bootstrap.servers": c.bootstrap, "client.id": topic}
+    producer = Producer(settings)
+    producer.produce(plain, b"x")
+    assert producer.flush(60) == 0
+    producer = Producer(settings | {"transactional.id": topic})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(transactional, b"x")
+    producer.commit_transaction(60)
+
+    def warnings_after_reading(name, isolation):
+        consumer = Consumer(settings | {"group.id": topic, "isolation.level": isolation})
+        consumer.assign([TopicPartition(name, 0, 0)])
+        assert consumer.poll(60).value() == b"x"
+        consumer.close()
+        clients = [it for it in mk("clients", "-o", "json")["clients"] if it["client_id"] == topic]
+        return [
+            it["text"] for client in clients for it in client["warnings"] if it["code"] == "read_uncommitted"
+        ]
+
+    assert warnings_after_reading(plain, "read_uncommitted") == []
+    assert warnings_after_reading(transactional, "read_committed") == []
+    (warning,) = warnings_after_reading(transactional, "read_uncommitted")
+    assert f'"{transactional}"' in warning
 
 
 def test_explain_judges_the_worst_partition_and_knows_automatic_creation(c, mk, topic):
