@@ -89,7 +89,12 @@ impl Trial<'_> {
 
     pub(super) async fn sigterm(&self) -> Result<(), Error> {
         for (input, delay) in BEFORE_SIGTERM {
-            if input == Input::Stream || self.options.feed.is_some() {
+            if input == Input::Stream {
+                // The feeder speeds up only after its current pause, which may be longer than `delay`.
+                let before = self.context.next_number();
+                self.feeder.flow.set(Flow::Fast);
+                wait_within(REACTION, async || self.context.next_number() > before).await;
+            } else if self.options.feed.is_some() {
                 self.feeder.flow.set(Flow::Fast);
             } else {
                 // The extra round leaves a rest in a buffer of a round size.
