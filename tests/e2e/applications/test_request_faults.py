@@ -153,48 +153,45 @@ def test_a_fetch_session_is_selected_by_the_partitions_that_it_omits(c, mk, topi
         )
 
 
-def test_a_delayed_fetch_responds_after_a_large_read(c, mk, topic):
+def delayed_fetch(c, mk, topic, delay, size):
+    """Stores a record of `size` bytes, delays all fetches of it, and returns such a request."""
     c.create(topic, [[1]])
-    mk("lab", "fail", "fetch", "--topic", topic, "--delay", "50ms")
-    assert write(c.brokers[1], topic, value=bytes(500_000)) == [0]
+    mk("lab", "fail", "fetch", "--topic", topic, "--delay", delay)
+    assert write(c.brokers[1], topic, value=bytes(size)) == [0]
     wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
-    response = ask(c.brokers[1], "Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
+    return {"Topics": [{"Topic": topic, "Partitions": wanted}]}
+
+
+def unsent(broker):
+    return Metrics(broker)("minikafka_unsent_response_bytes")
+
+
+def test_a_delayed_fetch_responds_after_a_large_read(c, mk, topic):
+    response = ask(c.brokers[1], "Fetch", 12, delayed_fetch(c, mk, topic, "50ms", 500_000))
     assert len(response["Responses"][0]["Partitions"][0]["Records"]) > 500_000
 
 
 def test_a_delayed_fetch_counts_as_unsent_until_its_client_leaves(c, mk, topic):
-    c.create(topic, [[1]])
     broker = c.brokers[1]
-    mk("lab", "fail", "fetch", "--topic", topic, "--delay", "5m")
-    assert write(broker, topic, value=bytes(500_000)) == [0]
+    request = delayed_fetch(c, mk, topic, "5m", 500_000)
 
-    def unsent():
-        return Metrics(broker)("minikafka_unsent_response_bytes")
-
-    wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
     connection = probe.Conn(broker.address())
-    connection.send("Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
-    eventually("the response is counted", lambda: 500_000 < unsent() < 600_000, 30)
+    connection.send("Fetch", 12, request)
+    eventually("the response is counted", lambda: 500_000 < unsent(broker) < 600_000, 30)
     connection.s.close()
-    eventually("the response is freed", lambda: unsent() == 0, 30)
+    eventually("the response is freed", lambda: unsent(broker) == 0, 30)
 
 
 def test_a_connection_holds_one_delayed_fetch_at_a_time(c, mk, topic):
-    c.create(topic, [[1]])
     broker = c.brokers[1]
-    mk("lab", "fail", "fetch", "--topic", topic, "--delay", "5m")
-    assert write(broker, topic, value=bytes(100_000)) == [0]
+    request = delayed_fetch(c, mk, topic, "5m", 100_000)
 
-    def unsent():
-        return Metrics(broker)("minikafka_unsent_response_bytes")
-
-    wanted = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]
     connection = probe.Conn(broker.address())
     for _ in range(50):
-        connection.send("Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": wanted}]})
-    eventually("the first response is counted", lambda: unsent() > 100_000, 30)
+        connection.send("Fetch", 12, request)
+    eventually("the first response is counted", lambda: unsent(broker) > 100_000, 30)
     time.sleep(1)
-    assert unsent() < 200_000
+    assert unsent(broker) < 200_000
 
     mk("lab", "clear")
     for _ in range(50):
