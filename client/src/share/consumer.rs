@@ -12,7 +12,7 @@ use futures::future::join_all;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::fetches::{Fetches, Finished};
 use super::heartbeat::{Assignment, Member};
@@ -26,6 +26,9 @@ use crate::shared::Shared;
 
 /// The Java client's default of `max.poll.records`.
 const DEFAULT_MAX_RECORDS: i32 = 500;
+/// How long an error waits for a fetch beyond `fetch.max.wait.ms`. Nothing is acquired meanwhile, so a hung
+/// broker would otherwise stall all partitions until its request times out.
+const LATE_FETCH_GRACE: Duration = Duration::from_secs(5);
 
 /// Configures a [`ShareConsumer`].
 pub struct ShareConsumerBuilder {
@@ -73,6 +76,7 @@ impl ShareConsumerBuilder {
             errors,
             stopped: Partitions::new(),
             unreported: VecDeque::new(),
+            report_by: Instant::now(),
             has_failed: false,
             idle: BTreeMap::new(),
             fetches: Fetches::default(),
@@ -111,6 +115,8 @@ pub struct ShareConsumer {
     /// Errors that wait until the application has all acquired records, while no more are acquired. If it
     /// exits at an error, each record that it has not seen loses a delivery, and after a few runs the last.
     unreported: VecDeque<Error>,
+    /// When those errors stop waiting for the fetches that are still in flight.
+    report_by: Instant,
     /// Whether a fetch has failed for a reason that no retry resolves.
     has_failed: bool,
     /// The sessions that are not in `fetches`.
@@ -151,8 +157,15 @@ impl ShareConsumer {
             }
 
             tokio::select! {
-                Some(()) = self.fetches.finish_one() => {}
+                // A response that arrived while the application was busy comes before an overdue error.
+                biased;
                 Some(error) = self.errors.recv() => return Err(error),
+                Some(()) = self.fetches.finish_one() => {}
+                () = sleep_until(self.report_by), if !self.unreported.is_empty() => {
+                    if let Some(error) = self.unreported.pop_front() {
+                        return Err(error);
+                    }
+                }
                 changed = self.assignment.changed() => changed.map_err(|_| Error::Closed)?,
                 _ = metadata.changed() => {}
                 () = sleep(self.link.shared.config.retry_backoff), if !has_all_leaders => {
@@ -226,13 +239,13 @@ impl ShareConsumer {
     fn start_fetches(&mut self) -> Result<bool, Error> {
         let view = self.link.shared.metadata_cache.view();
         let assignment = self.assignment.borrow_and_update().clone()?;
+        let to_acquire = if self.unreported.is_empty() { assignment } else { BTreeSet::new() };
         let names: BTreeMap<Uuid, &str> =
             view.topics.values().filter_map(|topic| Some((topic.id?.0, &*topic.name))).collect();
 
         let mut wanted: BTreeMap<BrokerId, BTreeSet<Key>> = BTreeMap::new();
         let mut has_all_leaders = true;
-        let is_acquiring = self.unreported.is_empty();
-        for (topic_id, index) in assignment.into_iter().filter(|_| is_acquiring) {
+        for (topic_id, index) in to_acquire {
             let name = names.get(&topic_id);
             if name.is_some_and(|name| self.is_stopped(name, index)) {
                 continue;
@@ -279,11 +292,11 @@ impl ShareConsumer {
             match &error {
                 Error::UnsupportedBatch { topic, partition, .. } => {
                     self.stopped.insert((topic.clone(), *partition));
-                    self.unreported.push_back(error);
+                    self.report_later(error);
                 }
                 // The batch may come with other records each time, until the broker archives it.
                 Error::Corrupt { .. } | Error::UnsupportedFormat { .. } if !records.is_empty() => {
-                    self.unreported.push_back(error);
+                    self.report_later(error);
                 }
                 _ => {
                     other_error.get_or_insert(error);
@@ -308,8 +321,15 @@ impl ShareConsumer {
         if std::mem::replace(&mut self.has_failed, true) {
             return Err(error);
         }
-        self.unreported.push_back(error);
+        self.report_later(error);
         Ok(records)
+    }
+
+    fn report_later(&mut self, error: Error) {
+        if self.unreported.is_empty() {
+            self.report_by = Instant::now() + self.link.shared.config.fetch_max_wait + LATE_FETCH_GRACE;
+        }
+        self.unreported.push_back(error);
     }
 }
 

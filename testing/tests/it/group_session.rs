@@ -4,19 +4,16 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::RebalanceKind::{Assigned, Lost};
-use minikafka_client::{
-    AcknowledgeType, ConfigChange, Error, ErrorCode, Offset, ShareConsumer, TransactionError,
-};
-use minikafka_testing::{ApiKey, KafkaApi, Then};
+use minikafka_client::{ConfigChange, Error, ErrorCode, Offset, TransactionError};
+use minikafka_testing::{ApiKey, Then};
 use tokio::runtime::Builder;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::group_fixture::{
-    Fixture, MANUAL, OFTEN, all_records, next, next_error, on_any_broker, silent_during, start_cluster,
-    until, with_own_cluster,
+    Fixture, MANUAL, OFTEN, all_records, next, next_error, on_any_broker, silent_during, until,
+    with_own_cluster,
 };
 use crate::group_partitions::split;
-use crate::harness::TIMEOUT;
 
 const SESSION: (&str, &str) = ("session.timeout.ms", "6000");
 
@@ -291,133 +288,4 @@ async fn a_rebalance_longer_than_the_session_costs_no_membership() {
         assert_eq!(f.count(Lost), 0);
     })
     .await;
-}
-
-#[tokio::test]
-async fn a_share_consumer_outlasts_an_unexpected_error_and_stops_at_a_missing_codec() {
-    let cluster = start_cluster(1).await;
-    let f = Fixture::new(cluster.client(), "range").await;
-    f.make_last_batch_unsupported().await;
-    let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
-    f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
-    cluster.when(KafkaApi::ShareGroupHeartbeat).call(1).then(Then::Refuse(ErrorCode::UnknownServerError));
-
-    let mut consumer = f.client.share_consumer().subscribe([f.name]);
-    let mut poll = async || timeout(TIMEOUT, consumer.poll()).await.expect("in time");
-    assert_eq!(poll().await.expect_err("refused").kafka_code(), Some(ErrorCode::UnknownServerError));
-    assert_eq!(poll().await.expect("the records before the batch").len(), 2);
-    assert!(matches!(poll().await, Err(Error::UnsupportedBatch { offset: 2, .. })));
-    for _ in 0..2 {
-        f.write(f.name, 1).await;
-        assert_eq!(poll().await.expect("no second delivery of the batch")[0].record.partition.0, 1);
-    }
-}
-
-#[tokio::test]
-async fn a_missing_codec_costs_each_partition_of_a_response_one_delivery() {
-    let cluster = start_cluster(1).await;
-    let f = Fixture::new(cluster.client(), "range").await;
-    let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
-    f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
-    f.write(f.name, 1).await;
-
-    // Returns the highest delivery count of each partition, and accepts the records.
-    let deliver_both = async || {
-        let mut consumer = f.client.share_consumer().subscribe([f.name]);
-        let mut counts = [0, 0];
-        while counts.contains(&0) {
-            for delivered in timeout(TIMEOUT, consumer.poll()).await.expect("in time").expect("records") {
-                let count = &mut counts[delivered.record.partition.0 as usize];
-                *count = delivered.delivery_count.max(*count);
-                consumer.acknowledge(&delivered, AcknowledgeType::Accept).expect("held");
-            }
-        }
-        consumer.close().await.expect("closed");
-        counts
-    };
-    // The broker has now loaded both share partitions, so they come in one response.
-    assert_eq!(deliver_both().await, [1, 1]);
-
-    for partition in [0, 1] {
-        f.write(f.name, partition).await;
-        f.set_codec_of_last_batch(partition, 7).await;
-    }
-    let mut consumer = f.client.share_consumer().subscribe([f.name]);
-    for _ in [0, 1] {
-        let polled = timeout(TIMEOUT, consumer.poll()).await.expect("in time");
-        assert!(matches!(polled, Err(Error::UnsupportedBatch { .. })), "{polled:?}");
-    }
-    consumer.close().await.expect("closed");
-
-    for partition in [0, 1] {
-        f.set_codec_of_last_batch(partition, 0).await;
-    }
-    assert_eq!(deliver_both().await, [2, 2]);
-}
-
-#[tokio::test]
-async fn a_share_consumer_delivers_the_records_around_an_unreadable_batch() {
-    const GZIP: u8 = 1;
-    const UNKNOWN: u8 = 7;
-
-    let cluster = start_cluster(1).await;
-    for codec in [GZIP, UNKNOWN] {
-        let f = Fixture::new(cluster.client(), "range").await;
-        let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
-        f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
-        f.set_codec_of_last_batch(0, codec).await;
-        f.write(f.name, 0).await;
-
-        let mut consumer = f.client.share_consumer().subscribe([f.name]);
-        let mut poll = async || timeout(TIMEOUT, consumer.poll()).await.expect("in time");
-        let records = poll().await.expect("the readable records");
-        let offsets: Vec<i64> = records.iter().map(|delivered| delivered.record.offset.0).collect();
-        assert_eq!(offsets, [0, 1, 3]);
-
-        // New records must not hide the error.
-        f.write(f.name, 0).await;
-        match (codec, poll().await) {
-            (GZIP, Err(Error::Corrupt { offset: 2, .. })) => {}
-            (UNKNOWN, Err(Error::UnsupportedBatch { offset: 2, .. })) => {}
-            other => panic!("{other:?}"),
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_share_consumer_that_exits_at_an_error_costs_no_other_record_a_delivery() {
-    // With three brokers, the other partition has a fetch of its own.
-    for brokers in [1, 3] {
-        let cluster = start_cluster(brokers).await;
-        let f = Fixture::new(cluster.client(), "range").await;
-        let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
-        f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
-        f.make_last_batch_unsupported().await;
-
-        // Partition 1 has a new record at each poll.
-        let mut unseen = 0;
-        let mut poll = async |consumer: &mut ShareConsumer, write: bool| {
-            if write {
-                f.write(f.name, 1).await;
-                unseen += 1;
-            }
-            let records = timeout(TIMEOUT, consumer.poll()).await.expect("in time")?;
-            for delivered in records.iter().filter(|delivered| delivered.record.partition.0 == 1) {
-                assert_eq!(delivered.delivery_count, 1, "with {brokers} brokers: {delivered:?}");
-                unseen -= 1;
-            }
-            Ok::<_, Error>(unseen)
-        };
-
-        let mut first = f.client.share_consumer().subscribe([f.name]);
-        while poll(&mut first, true).await.is_ok() {}
-        first.close().await.expect("closed");
-
-        f.set_codec_of_last_batch(0, 0).await;
-        let mut second = f.client.share_consumer().subscribe([f.name]);
-        let mut left = poll(&mut second, true).await.expect("records");
-        while left > 0 {
-            left = poll(&mut second, false).await.expect("records");
-        }
-    }
 }

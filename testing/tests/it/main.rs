@@ -11,5 +11,6 @@ mod group_seeded;
 mod group_session;
 mod harness;
 mod released_api;
+mod share_consumer;
 mod token_provider;
 mod transactions;
