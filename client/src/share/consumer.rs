@@ -77,7 +77,7 @@ impl ShareConsumerBuilder {
             stopped: Partitions::new(),
             unreported: VecDeque::new(),
             report_by: Instant::now(),
-            has_failed: false,
+            has_reported_failure: false,
             idle: BTreeMap::new(),
             fetches: Fetches::default(),
             not_before: BTreeMap::new(),
@@ -117,8 +117,8 @@ pub struct ShareConsumer {
     unreported: VecDeque<Error>,
     /// When those errors stop waiting for the fetches that are still in flight.
     report_by: Instant,
-    /// Whether a fetch has failed for a reason that no retry resolves.
-    has_failed: bool,
+    /// Whether a poll has returned an error that may come again with every fetch.
+    has_reported_failure: bool,
     /// The sessions that are not in `fetches`.
     idle: BTreeMap<BrokerId, Session>,
     fetches: Fetches,
@@ -142,10 +142,8 @@ impl ShareConsumer {
         let mut metadata = self.link.shared.metadata_cache.subscribe();
         loop {
             let has_all_leaders = self.start_fetches()?;
-            if self.fetches.is_empty()
-                && let Some(error) = self.unreported.pop_front()
-            {
-                return Err(error);
+            if self.fetches.is_empty() {
+                self.report_next()?;
             }
 
             if let Some(finished) = self.fetches.take_finished() {
@@ -161,11 +159,7 @@ impl ShareConsumer {
                 biased;
                 Some(error) = self.errors.recv() => return Err(error),
                 Some(()) = self.fetches.finish_one() => {}
-                () = sleep_until(self.report_by), if !self.unreported.is_empty() => {
-                    if let Some(error) = self.unreported.pop_front() {
-                        return Err(error);
-                    }
-                }
+                () = sleep_until(self.report_by), if !self.unreported.is_empty() => self.report_next()?,
                 changed = self.assignment.changed() => changed.map_err(|_| Error::Closed)?,
                 _ = metadata.changed() => {}
                 () = sleep(self.link.shared.config.retry_backoff), if !has_all_leaders => {
@@ -207,7 +201,8 @@ impl ShareConsumer {
     /// Commits the explicit acknowledgements, releases all other records and leaves the group, within 30 s.
     ///
     /// # Errors
-    /// As for [`ShareConsumer::commit`].
+    /// As for [`ShareConsumer::commit`]. If the acknowledgements are stored, an error of a fetch that no poll
+    /// has returned yet, such as an unreadable batch.
     pub async fn close(self) -> Result<(), Error> {
         self.close_within(CLOSE_TIMEOUT).await
     }
@@ -215,14 +210,17 @@ impl ShareConsumer {
     /// Like [`ShareConsumer::close`], with another time limit.
     ///
     /// # Errors
-    /// As for [`ShareConsumer::commit`].
+    /// As for [`ShareConsumer::close`].
     pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
         // Of 30 s, the acknowledgements get 24 and leaving gets 5.
         let result =
             within("sending the last acknowledgements", limit / 5 * 4, self.flush(Afterwards::Close)).await;
         self.heartbeats.shutdown().await;
         self.member.leave(limit / 6).await;
-        result?
+        result??;
+
+        // Each run uses up a delivery of an unreadable batch, so even a short one must learn of it.
+        self.report_next()
     }
 
     /// Sends the acknowledgements of the idle sessions, and waits for those that went out with a fetch. These
@@ -318,7 +316,7 @@ impl ShareConsumer {
 
         // An application that has outlived such an error may get one with every fetch. Waiting for the other
         // brokers each time would starve their partitions.
-        if std::mem::replace(&mut self.has_failed, true) {
+        if self.has_reported_failure {
             return Err(error);
         }
         self.report_later(error);
@@ -330,6 +328,14 @@ impl ShareConsumer {
             self.report_by = Instant::now() + self.link.shared.config.fetch_max_wait + LATE_FETCH_GRACE;
         }
         self.unreported.push_back(error);
+    }
+
+    /// Returns the oldest error that waits, if there is one.
+    fn report_next(&mut self) -> Result<(), Error> {
+        let Some(error) = self.unreported.pop_front() else { return Ok(()) };
+        // A missing codec stops its partition, so it comes only once.
+        self.has_reported_failure |= !matches!(error, Error::UnsupportedBatch { .. });
+        Err(error)
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use minikafka_client::{AcknowledgeType, ConfigChange, Error, ErrorCode, PartitionIndex, ShareConsumer};
+use minikafka_client::{
+    AcknowledgeType, BrokerId, ConfigChange, Error, ErrorCode, MorePartitions, PartitionIndex, ShareConsumer,
+};
 use minikafka_testing::{KafkaApi, TestCluster, Then};
 use tokio::time::timeout;
 
-use crate::group_fixture::{Fixture, start_cluster};
+use crate::group_fixture::{Fixture, start_cluster, until};
 use crate::harness::TIMEOUT;
 
 const NO_CODEC: u8 = 0;
@@ -21,6 +23,10 @@ async fn from_earliest(cluster: &TestCluster) -> Fixture {
     f
 }
 
+fn leader(f: &Fixture, partition: i32) -> i32 {
+    f.client.view().leader(f.name, PartitionIndex(partition)).expect("a leader").id.0
+}
+
 /// Starts a cluster in which partition 1 has only an unreadable batch, and the leader of partition 0 answers
 /// each ShareFetch after `delay`.
 async fn with_late_leader(codec: u8, delay: Duration) -> (TestCluster, Fixture) {
@@ -29,10 +35,8 @@ async fn with_late_leader(codec: u8, delay: Duration) -> (TestCluster, Fixture) 
     f.write(f.name, 1).await;
     f.set_codec_of_last_batch(1, codec).await;
 
-    let view = f.client.view();
-    let [late, prompt] = [0, 1].map(|index| view.leader(f.name, PartitionIndex(index)).expect("a leader").id);
-    assert_ne!(late, prompt);
-    cluster.when(KafkaApi::ShareFetch).at(late.0).then(Then::AnswerLate(delay));
+    assert_ne!(leader(&f, 0), leader(&f, 1));
+    cluster.when(KafkaApi::ShareFetch).at(leader(&f, 0)).then(Then::AnswerLate(delay));
     (cluster, f)
 }
 
@@ -154,28 +158,64 @@ async fn a_share_consumer_that_exits_at_an_error_costs_no_other_record_a_deliver
     }
 }
 
+/// Runs an application that exits at its first error, and another after the `unreadable` partitions are
+/// repaired. Returns the delivery counts with which they saw the three records of partition 0.
+async fn counts_after_an_exit(cluster: &TestCluster, f: &Fixture, unreadable: &[i32]) -> Vec<i16> {
+    let mut counts = Vec::new();
+    let mut first = f.client.share_consumer().subscribe([f.name]);
+    while let Ok(records) = timeout(TIMEOUT, first.poll()).await.expect("in time") {
+        counts.extend(records.iter().map(|delivered| delivered.delivery_count));
+    }
+    if let Err(error) = first.close().await {
+        assert!(unreadable.len() > 1 && matches!(error, Error::Corrupt { .. }), "{error:?}");
+    }
+
+    cluster.forget_script();
+    for partition in unreadable {
+        f.set_codec_of_last_batch(*partition, NO_CODEC).await;
+    }
+    let mut second = f.client.share_consumer().subscribe([f.name]);
+    while counts.len() < 3 {
+        let records = timeout(TIMEOUT, second.poll()).await.expect("in time").expect("records");
+        let healthy = records.iter().filter(|delivered| delivered.record.partition.0 == 0);
+        counts.extend(healthy.map(|delivered| delivered.delivery_count));
+    }
+    counts
+}
+
 #[tokio::test]
 async fn an_error_waits_for_the_records_that_another_broker_has_acquired() {
     for codec in [GZIP, UNKNOWN] {
         let (cluster, f) = with_late_leader(codec, Duration::from_secs(1)).await;
-
-        let mut counts = Vec::new();
-        let mut first = f.client.share_consumer().subscribe([f.name]);
-        while let Ok(records) = timeout(TIMEOUT, first.poll()).await.expect("in time") {
-            counts.extend(records.iter().map(|delivered| delivered.delivery_count));
-        }
-        first.close().await.expect("closed");
-
-        cluster.forget_script();
-        f.set_codec_of_last_batch(1, NO_CODEC).await;
-        let mut second = f.client.share_consumer().subscribe([f.name]);
-        while counts.len() < 3 {
-            let records = timeout(TIMEOUT, second.poll()).await.expect("in time").expect("records");
-            let healthy = records.iter().filter(|delivered| delivered.record.partition.0 == 0);
-            counts.extend(healthy.map(|delivered| delivered.delivery_count));
-        }
-        assert_eq!(counts, [1, 1, 1], "with codec {codec}");
+        assert_eq!(counts_after_an_exit(&cluster, &f, &[1]).await, [1, 1, 1], "with codec {codec}");
     }
+}
+
+#[tokio::test]
+async fn the_errors_of_two_brokers_wait_for_the_records_of_the_third() {
+    let (cluster, f) = with_late_leader(GZIP, Duration::from_secs(1)).await;
+    let mut brokers = [1, 2, 3];
+    brokers.sort_by_key(|broker| [leader(&f, 0), leader(&f, 1)].contains(broker));
+    let assignment = Some(vec![brokers.map(BrokerId).to_vec()]);
+    let more = MorePartitions { topic: f.name.to_owned(), total: 3, assignment };
+    f.client.admin().create_partitions(&[more], false).await.expect("a response").remove(0).1.expect("added");
+    until(async || f.client.view().leader(f.name, PartitionIndex(2)).is_some()).await;
+    f.write(f.name, 2).await;
+    f.set_codec_of_last_batch(2, GZIP).await;
+
+    assert_eq!(counts_after_an_exit(&cluster, &f, &[1, 2]).await, [1, 1, 1]);
+}
+
+#[tokio::test]
+async fn closing_returns_an_error_that_no_poll_has_returned() {
+    let cluster = start_cluster(1).await;
+    let f = from_earliest(&cluster).await;
+    f.make_last_batch_unsupported().await;
+
+    let mut consumer = f.client.share_consumer().subscribe([f.name]);
+    let records = timeout(TIMEOUT, consumer.poll()).await.expect("in time");
+    assert_eq!(records.expect("the records before the batch").len(), 2);
+    assert!(matches!(consumer.close().await, Err(Error::UnsupportedBatch { offset: 2, .. })));
 }
 
 #[tokio::test]
