@@ -179,7 +179,7 @@ impl After {
         let is_write = LOGGED.contains(&self.api);
         let is_delayed = self.hit.as_ref().is_some_and(|hit| hit.rule.delay_ms.is_some());
         // A fetch stays with its connection, which changes threads for large reads and frees the records when
-        // the client leaves.
+        // it sees the client leave. It cannot see that while a second fetch waits for its turn.
         let needs_task = is_write || (is_delayed && !is_fetch(self.api));
         let finish = self.finish(response);
         if !needs_task {
