@@ -158,7 +158,7 @@ impl Clients {
                 ClientActivity { stalled_writes: state.stalls.list(image, now), ..state.snapshot(now) },
             )
         });
-        BrokerClients { broker, clients: clients.collect() }
+        BrokerClients { broker, clients: clients.collect(), topics_with_aborts: BTreeSet::new() }
     }
 
     /// The current failures on one topic or on all, most recent first.

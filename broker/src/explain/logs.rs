@@ -54,6 +54,20 @@ impl Explainer {
         }
     }
 
+    /// Whether one of this broker's replicas of the topic has an aborted transaction.
+    pub(super) fn shows_aborts(&self, topic: &str) -> bool {
+        let image = self.metadata.image();
+        let Some(topic) = image.topic_by_name(topic) else { return false };
+
+        let mut hosted = topic
+            .partitions
+            .keys()
+            .filter_map(|index| self.partitions.get(TopicPartition { topic: topic.id, partition: *index }));
+        hosted.any(|partition| {
+            partition.try_lock().is_some_and(|it| it.replica.log().is_some_and(|log| log.shows_aborts()))
+        })
+    }
+
     fn disk_evidence(&self) -> DiskEvidence {
         let backlog = self.diagnostics.disk_backlog(&self.logs);
         let work = |waiting: Waiting| WaitingWork { count: waiting.count, oldest_ms: ms(waiting.oldest) };

@@ -1,8 +1,9 @@
 //! Answers the diagnostic queries of other nodes, and of this broker itself.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use minikafka_explain::{Node, NodeDiagnostics};
+use minikafka_explain::{BrokerClients, Node, NodeDiagnostics};
 use minikafka_model::ErrorCode;
 use minikafka_model::group_progress::GroupReports;
 use minikafka_proto::witness::witness_server::Witness;
@@ -58,9 +59,7 @@ impl Explainer {
     async fn answer(self, query: BrokerQuery) -> Result<String, Status> {
         let disk = Arc::clone(&self.diagnostics.disk);
         match query {
-            BrokerQuery::Clients(_) => {
-                Ok(encode(&self.diagnostics.clients.list(self.id, &self.metadata.load())))
-            }
+            BrokerQuery::Clients(_) => Ok(disk.isolate(async move { encode(&self.clients()) }).await),
             BrokerQuery::Group(group) => {
                 Ok(disk.isolate(async move { encode(&self.coordinator(&group)) }).await)
             }
@@ -83,6 +82,15 @@ impl Explainer {
                 .await
             }
         }
+    }
+
+    fn clients(&self) -> BrokerClients {
+        let mut report = self.diagnostics.clients.list(self.id, &self.metadata.load());
+        let read_uncommitted: BTreeSet<&String> =
+            report.clients.iter().flat_map(|(_, activity)| &activity.read_uncommitted_topics).collect();
+        report.topics_with_aborts =
+            read_uncommitted.into_iter().filter(|topic| self.shows_aborts(topic)).cloned().collect();
+        report
     }
 
     /// Runs a query that visits many partitions or groups, and may read from the disk, on a thread of the blocking pool.

@@ -108,6 +108,10 @@ pub struct ClientError {
 pub struct BrokerClients {
     pub broker: BrokerId,
     pub clients: Vec<(ClientIdentity, ClientActivity)>,
+    /// The topics that they read with `read_uncommitted` and whose logs have aborted transactions. The
+    /// producers of those may be long gone.
+    #[serde(default)]
+    pub topics_with_aborts: BTreeSet<String>,
 }
 
 /// The body of `/v1/clients`.
@@ -166,6 +170,9 @@ pub struct ClientWarning {
 /// Merges the reports of those `brokers` that responded.
 pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<BrokerClients>) -> ClientList {
     let silent_brokers: Vec<_> = brokers.filter(|id| reports.iter().all(|it| it.broker != *id)).collect();
+    let mut transactional: BTreeSet<String> =
+        reports.iter().flat_map(|it| it.topics_with_aborts.clone()).collect();
+
     let mut merged: BTreeMap<ClientIdentity, ClientActivity> = BTreeMap::new();
     for (identity, activity) in reports.into_iter().flat_map(|it| it.clients) {
         let idle_ms = activity.idle_ms;
@@ -182,8 +189,8 @@ pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<Broke
         });
         stalled_writes::keep_representatives(&mut activity.stalled_writes, &silent_brokers);
     }
-    let transactional: BTreeSet<String> =
-        merged.values().flat_map(|it| it.transactional_topics.clone()).collect();
+
+    transactional.extend(merged.values().flat_map(|it| it.transactional_topics.clone()));
     let clients = merged.into_iter().map(|(identity, activity)| ListedClient {
         warnings: activity.warnings(&transactional),
         identity,
@@ -270,7 +277,7 @@ impl ClientActivity {
                 uncommitted.is_some(),
                 "read_uncommitted",
                 format!(
-                    "reads aborted transactions in {:?}: set isolation.level=read_committed",
+                    "can read aborted transactions in {:?}: set isolation.level=read_committed",
                     uncommitted.map_or("", |it| it)
                 ),
             ),
@@ -316,6 +323,7 @@ mod tests {
         let report = |(id, activity): (&str, _)| BrokerClients {
             broker: BrokerId(1),
             clients: vec![(ClientIdentity { client_id: id.to_owned(), ..Default::default() }, activity)],
+            topics_with_aborts: BTreeSet::new(),
         };
         let list = merge_clients(
             [BrokerId(1), BrokerId(2)].into_iter(),

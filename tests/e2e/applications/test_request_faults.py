@@ -410,6 +410,16 @@ def test_clients_that_share_an_id_are_warned_only_of_the_transactions_that_they_
     (warning,) = warnings_after_reading(transactional, "read_uncommitted")
     assert f'"{transactional}"' in warning
 
+    # After a restart, only the log knows of the transactions.
+    producer.begin_transaction()
+    producer.produce(transactional, b"aborted")
+    assert producer.flush(60) == 0
+    producer.abort_transaction(60)
+    eventually("the abort is stored", lambda: end(c, transactional) == 4, 60)
+    mk("lab", "restart", 1)
+    assert warnings_after_reading(plain, "read_uncommitted") == []
+    assert warnings_after_reading(transactional, "read_uncommitted") == [warning]
+
 
 def test_explain_judges_the_worst_partition_and_knows_automatic_creation(c, mk, topic):
     c.create(topic, [[1], [2], [3]])

@@ -27,6 +27,12 @@ impl Log {
         }
     }
 
+    /// Whether it has an aborted transaction. This is for diagnostics: it never waits for the disk, and so
+    /// leaves out a segment whose index is being written.
+    pub fn shows_aborts(&self) -> bool {
+        self.segments.iter().any(|segment| segment.shows_aborts())
+    }
+
     /// Frees the memory of transactions that ended below the high watermark.
     pub fn forget_stable_transactions(&mut self, high_watermark: Offset) {
         self.producers.transactions.forget_stable(high_watermark);

@@ -57,6 +57,11 @@ impl TransactionIndex {
 }
 
 impl Segment {
+    /// Whether it has the marker of an aborted transaction. It does not wait for a write of the index.
+    pub(crate) fn shows_aborts(&self) -> bool {
+        self.aborted.try_lock().is_ok_and(|index| !index.entries.is_empty())
+    }
+
     pub(crate) fn aborted(&self) -> MutexGuard<'_, TransactionIndex> {
         self.aborted.lock().unwrap_or_else(PoisonError::into_inner)
     }
