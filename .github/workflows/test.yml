@@ -11,6 +11,16 @@ on:
         description: Run the full suite and check security advisories
         type: boolean
         required: true
+      without-gate:
+        description: Leave out the gate, which the caller runs itself
+        type: boolean
+        default: false
+  workflow_dispatch:
+    inputs:
+      full:
+        description: Run the full suite and check security advisories
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -19,91 +29,89 @@ env:
   RUSTUP_TOOLCHAIN: 1.95.0
 
 jobs:
-  test:
+  gate:
+    if: ${{ !inputs.without-gate }}
+    uses: ./.github/workflows/part.yml
+    with:
+      part: gate
+
+  list-parts:
+    if: inputs.full
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.full && 180 || 60 }}
-    # .ci/run installs Debian packages as root, and the tests create network namespaces and a Docker engine.
-    # Benchmarks keep three replicas in /dev/shm.
-    container:
-      image: rust:1.95.0-bookworm
-      options: --init --privileged --shm-size 2g
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
     steps:
       - uses: actions/checkout@v7
-        with:
-          # The full suite builds the previous release.
-          fetch-depth: ${{ inputs.full && '0' || '1' }}
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 20
-          package-manager-cache: false
-      - if: inputs.full
-        uses: actions/setup-go@v7
-        with:
-          go-version: stable
-          cache: false
-      - if: inputs.full
-        uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - run: rustup component add clippy rustfmt
-      - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run ${{ inputs.full && 'full' || '' }}
-      - if: failure()
-        uses: actions/upload-artifact@v7
-        with:
-          name: test-failures
-          path: target/test-failures
+      - id: list
+        shell: bash
+        run: |
+          parts=$(tests/run --parts | jq --raw-input --null-input --compact-output '[inputs] - ["gate"]')
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+
+  parts:
+    needs: list-parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list-parts.outputs.parts) }}
+    uses: ./.github/workflows/part.yml
+    with:
+      part: ${{ matrix.part }}
 
   platforms:
     if: inputs.full
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     container:
       image: rust:1.95.0-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v7
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
+      - uses: Swatinem/rust-cache@v2
       - run: .ci/run platforms
 
   readme-on-macos:
     if: inputs.full
     runs-on: macos-15
-    timeout-minutes: 45
+    timeout-minutes: 90
     # Like the macOS archive, it holds up no release before it has passed once.
     continue-on-error: true
     steps:
       - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo build --release --locked
-      - run: python3 tests/platforms/first_failure.py target/release/minikafka
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked
+      - run: python3 tests/platforms/first_failure.py target/debug/minikafka
 
   compose-on-arm64:
     if: inputs.full
     runs-on: ubuntu-24.04-arm
-    timeout-minutes: 45
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
       - name: Run the README's Compose commands
         shell: bash
         run: |
-          grep '^docker compose ' README.md >"$RUNNER_TEMP/commands"
+          grep -E '^([A-Z_]+=\w+ )?docker compose ' README.md >"$RUNNER_TEMP/commands"
           bash -ex "$RUNNER_TEMP/commands" </dev/null | tee "$RUNNER_TEMP/output"
           grep -E 'Leader: 3\s+Replicas: 2,3,1' "$RUNNER_TEMP/output"
 
   packages:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
         with:
           # packaging/semver builds earlier releases.
           fetch-depth: 0
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - uses: taiki-e/install-action@v2
         with:
-          tool: cargo-deny,cargo-semver-checks
+          # Each version of cargo-semver-checks reads the rustdoc output of only a few Rust versions.
+          tool: cargo-deny,cargo-semver-checks@0.51.0
       - run: cargo deny check licenses bans sources
       # A new advisory must not fail an unrelated pull request.
       - if: inputs.full

@@ -1,0 +1,79 @@
+# Runs one part of the full suite. `tests/run --parts` lists them.
+name: Part
+
+on:
+  workflow_call:
+    inputs:
+      part:
+        description: The part to run
+        type: string
+        required: true
+
+permissions:
+  contents: read
+
+env:
+  RUSTUP_TOOLCHAIN: 1.95.0
+
+jobs:
+  run:
+    name: ${{ inputs.part }}
+    runs-on: ubuntu-24.04
+    # A part takes up to 45 minutes on two cores, and a runner's two may be threads of one.
+    timeout-minutes: 100
+    # .ci/run installs Debian packages as root, and the tests create network namespaces and a Docker engine.
+    # Benchmarks keep three replicas in /dev/shm.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --init --privileged --shm-size 2g
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: ${{ inputs.part == 'gate' && '1' || '0' }}
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - if: inputs.part != 'gate'
+        uses: actions/setup-go@v7
+        with:
+          go-version: stable
+          cache: false
+      - if: inputs.part != 'gate'
+        uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: rustup component add clippy rustfmt
+      - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv zstd
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ inputs.part }}
+          cache-on-failure: true
+      - id: releases
+        if: inputs.part != 'gate'
+        uses: actions/cache/restore@v5
+        with:
+          path: target/releases
+          key: releases-${{ runner.arch }}-${{ hashFiles('tests/harness/previous_release.py') }}
+
+      # The runner mounts its own engine's socket, but the tests could not reach that engine's ports or share files
+      # with it. With no engine at DOCKER_HOST, they start their own. In `env`, it would redirect the runner too.
+      - run: DOCKER_HOST=unix:///nonexistent .ci/run "$PART"
+        env:
+          PART: ${{ inputs.part }}
+
+      # This cannot wait for the end of the job, when rust-cache deletes all but the dependencies from `target`.
+      - if: >-
+          !cancelled() && steps.releases.outcome == 'success' && steps.releases.outputs.cache-hit != 'true'
+          && hashFiles('target/releases/*/minikafka') != ''
+        uses: actions/cache/save@v5
+        with:
+          path: target/releases
+          key: ${{ steps.releases.outputs.cache-primary-key }}
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: test-failures-${{ inputs.part }}-${{ github.run_attempt }}
+          path: target/test-failures
