@@ -68,7 +68,8 @@ def check(client: str, setup: Setup) -> Iterator[bool]:
     settings = setup.java if client in ("java", "minikafka") else setup.librdkafka
     for login in [*LOGINS, ("SASL_SSL", "SCRAM-SHA-256", "wrong-password")]:
         topic = "-".join(filter(None, login))
-        setup.run(setup.java("PLAINTEXT"), f"topic create {topic}").check_returncode()
+        created = setup.run(setup.java("PLAINTEXT"), f"topic create {topic}")
+        assert created.returncode == 0, created
         words = [*command, setup.file(settings(*login)), topic]
         result = subprocess.run(words, capture_output=True, text=True, timeout=120, check=False)
         passed = result.stdout.strip() == topic if login in LOGINS else "invalid credentials" in result.stderr

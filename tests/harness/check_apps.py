@@ -1,12 +1,12 @@
 """The applications in examples/check: how to build and start each, and what `minikafka check` must say."""
 
 import json
-import subprocess
 import sys
 from dataclasses import dataclass
 
 import programs
-from cluster import BINARY, ROOT
+from cluster import ROOT
+from runner import minikafka
 
 EXAMPLES = ROOT / "examples" / "check"
 APP = EXAMPLES / "python" / "app.py"
@@ -291,11 +291,8 @@ def check(directory, *words, cluster_may_fail=False):
     if not any(str(word).startswith("--drain") for word in words):
         # The baseline waits for all of it.
         words = ("--drain=5s", *words)
-    result = subprocess.run(
-        [BINARY, "check", "-o", "json", *words], cwd=directory, capture_output=True, text=True, check=False
-    )
-    assert result.stdout, result.stderr
-    report = json.loads(result.stdout)
+    result = minikafka("check -o json", *words, cwd=directory, timeout=None, code=None)
+    report = result.json()
 
     # The check repeats a run whose cluster has failed, which would hide a bug of ours.
     failures = [run["repeated_after"] for row in report["scenarios"] for run in (row, *row["runs"])]

@@ -2,9 +2,9 @@
 
 import json
 import shutil
-import subprocess
 
-from cluster import BINARY, Cluster, Node, eventually
+from cluster import Cluster, Node, eventually
+from runner import FAILURE, minikafka
 
 ROLES = {"node": "broker,controller", "broker": "broker", "controller": "controller"}
 CONFIG = {
@@ -98,9 +98,7 @@ class Deployment(Cluster):
     def run(self, command, succeeds=True):
         """Returns the output, or the error of a command that has to fail."""
         servers = ",".join(it.kafka for it in self.brokers.values() if it.is_running())
-        words = [BINARY, *command.split(), "-b", servers]
-        done = subprocess.run(words, capture_output=True, text=True, timeout=120, check=False)
-        assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
+        done = minikafka(command, bootstrap=servers, code=0 if succeeds else FAILURE)
         return done.stdout if succeeds else done.stderr
 
     def json(self, command):

@@ -1,13 +1,13 @@
 """Full disks and power loss for a node with fault injection: `Cluster("--lab")`, or any `Standalone`."""
 
 import contextlib
-import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Literal
 
-from cluster import BINARY, Node
+from cluster import Node
+from runner import minikafka
 
 STORAGE_ERROR = 56
 WRITES = "pwrite64,pwritev,pwritev2"
@@ -15,8 +15,7 @@ WRITES = "pwrite64,pwritev,pwritev2"
 
 def _disk(node: Node, *flags: object) -> Any:
     node.cluster.allow_fault()
-    command = [BINARY, "lab", "disk", node.data, "-o", "json", *map(str, flags)]
-    return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    return minikafka("lab disk", node.data, "-o", "json", *flags).json()
 
 
 def limit(node: Node, free: int = 0) -> None:

@@ -1,14 +1,13 @@
 """Asks `minikafka explain` as a user does, for the test_findings_*.py files."""
 
 import contextlib
-import json
-import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from cluster import BINARY, Cluster
+from cluster import Cluster
 from confluent_kafka import Producer
+from runner import minikafka
 from waiting import eventually
 
 # What a reader takes for "all is well".
@@ -30,16 +29,9 @@ def one_node(config: dict[str, Any] | None = None) -> Cluster:
     return Cluster("--combined", "--brokers=1", "--controllers=1", config=SINGLE_REPLICAS | (config or {}))
 
 
-def run(bootstrap: str, command: str) -> str:
-    words = [str(BINARY), *command.split(), "-b", bootstrap]
-    result = subprocess.run(words, capture_output=True, text=True, timeout=120, check=False)
-    assert result.returncode == 0, f"{command}: exit code {result.returncode}: {result.stdout}{result.stderr}"
-    return result.stdout
-
-
 def explain(bootstrap: str, subject: str = "") -> Any:
     """`subject` is a topic, `--group NAME`, or empty for the cluster."""
-    return json.loads(run(bootstrap, f"explain {subject} -o json"))
+    return minikafka(f"explain {subject} -o json", bootstrap=bootstrap).json()
 
 
 def problems(answer: Any) -> list[str]:
@@ -58,7 +50,7 @@ def await_problem(bootstrap: str, subject: str, code: str, *words: str, within: 
         answer = explain(bootstrap, subject)
         assert problems(answer) and answer["findings"][0]["code"] == code, describe(answer)
 
-        text = run(bootstrap, f"explain {subject}")
+        text = minikafka(f"explain {subject}", bootstrap=bootstrap).stdout
         opening = text.split("\n\n")[0]
         assert_contains("\n".join(opening.splitlines()[:FIRST_LINES]), (*words, "\nFix: "))
         assert not any(it in opening for it in REASSURANCES), text
@@ -75,7 +67,7 @@ def await_note(bootstrap: str, subject: str, code: str, *words: str, within: int
         first = [(it["code"], it["severity"]) for it in answer["findings"][:1]]
         assert first == [(code, "note")], describe(answer)
 
-        paragraphs = run(bootstrap, f"explain {subject}").split("\n\n")
+        paragraphs = minikafka(f"explain {subject}", bootstrap=bootstrap).stdout.split("\n\n")
         assert_contains("\n".join("\n".join(paragraphs[:2]).splitlines()[: 2 * FIRST_LINES]), words)
         return answer["findings"][0]
 

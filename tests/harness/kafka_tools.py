@@ -1,9 +1,8 @@
 """Runs Apache Kafka's own command-line tools."""
 
-import subprocess
-
 import programs
 from cluster import ROOT
+from runner import run_program
 
 TOOLS = {
     "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
@@ -23,5 +22,6 @@ def install():
 
 
 def tool(name, *words, timeout=90):
-    command = ["java", *programs.JVM, "-cp", install(), TOOLS[name], *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
+    return run_program(
+        "java", *programs.JVM, "-cp", install(), TOOLS[name], *words, timeout=timeout, code=None
+    )

@@ -1,10 +1,10 @@
 """Logs in to a node of secured.py, with raw requests or with a command."""
 
 import contextlib
-import subprocess
 
-from cluster import BINARY, probe
+from cluster import probe
 from config_support import wait
+from runner import minikafka
 from secured import PASSWORD, write_properties
 
 
@@ -55,8 +55,6 @@ def refused_start(s, directory, change):
     listeners = ",".join(f"{name}://127.0.0.1:0" for name in ("PLAINTEXT", "MTLS", "SASL_SSL"))
     node |= {"listeners": listeners, "advertised.listeners": None}
     file = write_properties(directory / "server.properties", s.server() | node | change)
-    result = subprocess.run(
-        [BINARY, "broker", "--config", file], capture_output=True, text=True, timeout=60, check=False
-    )
-    assert result.returncode in (1, 2) and PASSWORD not in result.stdout + result.stderr
+    result = minikafka("broker --config", file, code=(1, 2))
+    assert PASSWORD not in result.output
     return result.stderr

@@ -1,26 +1,24 @@
 """Checked client traffic and the feature level, for tests that upgrade or resize a cluster."""
 
 import contextlib
-import json
-import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from clients import read_all
-from cluster import BINARY, eventually
+from cluster import eventually
 from confluent_kafka import Consumer, Producer
+from runner import minikafka
 
 FEATURE = "minikafka.version"
 HIGHEST = 2
 
 
 def run(c, *words):
-    command = [BINARY, *words, "-b", c.bootstrap]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    return minikafka(*words, bootstrap=c.bootstrap, code=None)
 
 
 def level(c):
-    features = json.loads(run(c, "features", "-o", "json").stdout)["features"]
+    features = minikafka("features -o json", bootstrap=c.bootstrap, code=None).json()["features"]
     return sum(it["level"] for it in features if it["name"] == FEATURE)
 
 

@@ -4,8 +4,9 @@ import pathlib
 import re
 import subprocess
 
-from cluster import BINARY, Node
+from cluster import Node
 from metrics import Metrics
+from runner import minikafka
 
 MB = 1_000_000
 
@@ -23,9 +24,9 @@ def live_bytes(node: Node) -> int | None:
 
 
 def write_backlog(bootstrap: str, topic: str, megabytes: int, record_bytes: int) -> None:
-    command = [BINARY, "bench", "produce", topic, "-b", bootstrap, "--record-size", str(record_bytes)]
     count = megabytes * MB // record_bytes
-    subprocess.run([*command, "--num-records", str(count)], stdout=subprocess.DEVNULL, check=True)
+    line = f"bench produce {topic} --record-size {record_bytes} --num-records {count}"
+    minikafka(line, bootstrap=bootstrap, timeout=None)
 
 
 def read_at_once(bootstrap: str, topic: str, readers: int, timeout: float = 300) -> None:

@@ -1,27 +1,23 @@
 """Asks `explain` on an `AnyCluster`. minikafka's brokers are used only through the standard protocol."""
 
 import json
-import os
-import subprocess
 import time
 from typing import Any
 
 import pytest
 from any_cluster import IS_KAFKA
-from cluster import BINARY
 from findings import assert_contains, describe
+from runner import Result, minikafka
 from waiting import eventually
 
 # The marks of every test that starts an `AnyCluster`.
 MARKS = [pytest.mark.slow] if IS_KAFKA else []
 
 
-def run(bootstrap: str, command: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-    environment = os.environ | ({} if IS_KAFKA else {"MINIKAFKA_EXPLAIN_EVIDENCE": "protocol"})
-    words = [str(BINARY), *command.split(), "--bootstrap-server", bootstrap]
-    return subprocess.run(
-        words, input=stdin, capture_output=True, text=True, timeout=180, env=environment, check=False
-    )
+def run(bootstrap: str, command: str, stdin: str = "") -> Result:
+    """Runs a command that may take its evidence only from the Kafka protocol."""
+    variables = {} if IS_KAFKA else {"MINIKAFKA_EXPLAIN_EVIDENCE": "protocol"}
+    return minikafka(command, bootstrap=bootstrap, stdin=stdin, env=variables, code=None)
 
 
 def explain(bootstrap: str, subject: str = "") -> Any:

@@ -3,11 +3,10 @@
 The settings are also valid for Apache Kafka.
 """
 
-import subprocess
 from pathlib import Path
 from typing import Any
 
-from cluster import BINARY
+from runner import Result, minikafka, run_program
 
 Config = dict[str, Any]
 
@@ -66,7 +65,7 @@ class Setup:
         return str(self.directory / name)
 
     def openssl(self, arguments: str) -> None:
-        subprocess.run(["openssl", *arguments.split()], cwd=self.directory, capture_output=True, check=True)
+        run_program("openssl", *arguments.split(), cwd=self.directory)
 
     def issue(self, name: str, extension: str = "subjectAltName=DNS:localhost", until: int = 2099) -> None:
         """Writes NAME.key and NAME.crt, and both together as NAME.pem and NAME.p12."""
@@ -145,8 +144,7 @@ class Setup:
     def file(self, config: Config) -> str:
         return str(write_properties(self.directory / "client.properties", config))
 
-    def run(self, config: Config, command: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    def run(self, config: Config, command: str, stdin: str = "") -> Result:
         """Runs `minikafka COMMAND` with the settings in a file."""
         flags = ["--bootstrap-server", config["bootstrap.servers"], "--command-config", self.file(config)]
-        words = [str(BINARY), *command.split(), *flags]
-        return subprocess.run(words, input=stdin, capture_output=True, text=True, timeout=90, check=False)
+        return minikafka(command, *flags, stdin=stdin, code=None)

@@ -26,6 +26,7 @@ from check_apps import (
     variant,
 )
 from cluster import BINARY, ROOT, children, eventually, processes_with
+from runner import minikafka
 from web import expect
 
 LOSSY = EXAMPLES / "python" / "mistakes" / "ignores_errors.py"
@@ -86,22 +87,10 @@ def test_a_correct_application_passes(tmp_path, app):
 
 @pytest.mark.parametrize("in_browser", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path, in_browser):
-    words = [
-        BINARY,
-        "check",
-        *TOPICS,
-        "--only",
-        "write-rejected",
-        "--drain=2s",
-        "--junit",
-        "out.xml",
-        "--",
-        sys.executable,
-        LOSSY,
-    ]
-    result = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+    line = "check --only write-rejected --drain=2s --junit out.xml"
+    result = minikafka(line, *TOPICS, "--", sys.executable, LOSSY, cwd=tmp_path, timeout=None, code=1)
     evidence = r"group billing committed offset \d+ after the write of record \d+ .* was rejected with INVALID_RECORD"
-    assert result.returncode == 1 and re.search(evidence, result.stdout), result
+    assert re.search(evidence, result.stdout), result
     assert "[2/2] write-rejected: BROKEN" in result.stderr
     suite = ET.parse(tmp_path / "out.xml").getroot()
     assert (suite.get("tests"), suite.get("failures")) == ("2", "1")
@@ -272,10 +261,8 @@ def test_no_process_outlives_the_check(tmp_path, number):
     ],
 )
 def test_wrong_usage(tmp_path, flags, message):
-    result = subprocess.run(
-        [BINARY, "check", *flags, "--", "true"], cwd=tmp_path, capture_output=True, text=True, check=False
-    )
-    assert result.returncode == 2 and message in result.stderr, result
+    result = minikafka("check", *flags, "--", "true", cwd=tmp_path, code=2)
+    assert message in result.stderr, result
 
 
 def test_the_guide_shows_the_examples_as_they_are():

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from check_apps import APP, EXAMPLES, HTTP, PORT, ROWS, SERVICE, STATE, TOPICS, check, values_in
-from cluster import BINARY
+from runner import minikafka
 
 PYTHON = EXAMPLES / "python"
 WORKER = "correct/api_and_worker.py"
@@ -67,9 +67,7 @@ def test_the_topic_and_the_group_inside_a_service_are_found_without_their_names(
 
 def test_env_names_the_variables_that_it_drops(tmp_path):
     (tmp_path / "minikafka-check.toml").write_text("env = {DATABASE = 'secret', LEVEL = 'info'}")
-    result = subprocess.run(
-        [BINARY, "check", "--env=LEVEL=debug"], cwd=tmp_path, capture_output=True, text=True, check=False
-    )
+    result = minikafka("check --env=LEVEL=debug", cwd=tmp_path, code=None)
     assert "and drops DATABASE;" in result.stderr and "secret" not in result.stderr
 
 
@@ -153,9 +151,7 @@ def test_exploring_finds_a_loss_that_needs_two_faults_and_prints_its_command(tmp
 
 @pytest.mark.slow
 def test_a_warning_fails_on_request_and_a_skipped_scenario_is_named(tmp_path):
-    names = subprocess.run(
-        [BINARY, "check", "--schedule=?"], capture_output=True, text=True, check=False
-    ).stderr
+    names = minikafka("check --schedule=?", code=None).stderr
     others = set(names.splitlines()[0].split("use one of ")[1].split(", ")) - {"tombstone"}
     flags = ["--bad-input", "--skip", ",".join(others), "--fail-on-warning", "--junit=out.xml"]
     code, report = check(tmp_path, *TOPICS, *flags, *example(tmp_path, "mistakes/poison.py"))

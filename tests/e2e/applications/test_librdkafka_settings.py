@@ -9,7 +9,8 @@ from pathlib import Path
 
 import confluent_kafka
 import pytest
-from cluster import BINARY, ROOT, Cluster
+from cluster import ROOT, Cluster
+from runner import FAILURE, minikafka
 
 CONFIG = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
 KEYS = [*(f"customer-{n}" for n in range(100)), "a", "ab", "größe", "订单", "x" * 300]
@@ -27,24 +28,22 @@ def bootstrap() -> Iterator[str]:
         yield cluster.bootstrap
 
 
-def run(bootstrap: str, line: str, stdin: str = "", ok: bool = True) -> subprocess.CompletedProcess[str]:
-    words = [str(BINARY), *line.split(), "--bootstrap-server", bootstrap]
-    done = subprocess.run(words, input=stdin, capture_output=True, text=True, timeout=60, check=False)
-    assert (done.returncode == 0) == ok, done
-    return done
-
-
 @pytest.mark.parametrize(
     "name",
     [None, "random", "consistent", "consistent_random", "murmur2", "murmur2_random", "fnv1a", "fnv1a_random"],
 )
 def test_keys_go_where_librdkafka_sends_them(bootstrap: str, topic: str, name: str | None) -> None:
     # With a power of two, most bits of a hash would not matter.
-    run(bootstrap, f"topic create {topic} --partitions 7")
+    minikafka(f"topic create {topic} --partitions 7", bootstrap=bootstrap)
     keys = [None, "", "repeated"] * 20 + (KEYS if name != "random" else [])
     lines = "".join("ours\n" if key is None else f"{key}:ours\n" for key in keys)
     setting = f"-X partitioner={name}" if name else ""
-    assert "WARN" not in run(bootstrap, f"produce {topic} -K : -X batch.size=0 {setting}", lines).stderr
+    assert (
+        "WARN"
+        not in minikafka(
+            f"produce {topic} -K : -X batch.size=0 {setting}", bootstrap=bootstrap, stdin=lines
+        ).stderr
+    )
     config = {"bootstrap.servers": bootstrap}
     producer = confluent_kafka.Producer(
         config | {"partitioner": name or "murmur2_random", "sticky.partitioning.linger.ms": "0"}
@@ -78,7 +77,7 @@ def test_every_producer_and_consumer_setting_of_librdkafka_is_known(bootstrap: s
     defaults = {key: default for key, role, _, default, *_ in rows if role in ("C", "P") and default}
     assert len(defaults) > 40
     settings = " ".join(f"-X {key}={value}" for key, value in defaults.items())
-    warnings = run(bootstrap, f"topic list {settings}").stderr
+    warnings = minikafka(f"topic list {settings}", bootstrap=bootstrap).stderr
     assert "unknown key" not in warnings
     assert warnings.count("queue.buffering.max.messages has no effect here") == 1
 
@@ -96,39 +95,53 @@ def test_a_program_without_a_subscriber_gets_warnings_and_works(bootstrap: str) 
 
 
 def test_message_timeout_ms_replaces_the_default_of_produce(bootstrap: str, topic: str) -> None:
-    run(bootstrap, f"topic create {topic}")
+    minikafka(f"topic create {topic}", bootstrap=bootstrap)
     line = f"produce {topic} -X message.timeout.ms=20000"
-    assert "WARN" not in run(bootstrap, line, "a\n").stderr
-    assert "message.timeout.ms is ignored" in run(bootstrap, f"{line} --timeout 25s", "a\n").stderr
+    assert "WARN" not in minikafka(line, bootstrap=bootstrap, stdin="a\n").stderr
+    assert (
+        "message.timeout.ms is ignored"
+        in minikafka(f"{line} --timeout 25s", bootstrap=bootstrap, stdin="a\n").stderr
+    )
 
 
 def test_the_command_line_overrides_a_file_under_either_name(
     bootstrap: str, topic: str, tmp_path: Path
 ) -> None:
-    run(bootstrap, f"topic create {topic}")
+    minikafka(f"topic create {topic}", bootstrap=bootstrap)
     file = tmp_path / "client.properties"
     line = f"produce {topic} --command-config {file}"
     names = ["message.max.bytes", "max.request.size"]
     for in_file, argument in (names, names[::-1]):
         file.write_text(f"{in_file}=1000\n")
-        assert "max.request.size (1000 bytes)" in run(bootstrap, line, "x" * 2000, ok=False).stderr
-        assert "WARN" not in run(bootstrap, f"{line} -X {argument}=9000", "x" * 2000).stderr
+        assert (
+            "max.request.size (1000 bytes)"
+            in minikafka(line, bootstrap=bootstrap, stdin="x" * 2000, code=FAILURE).stderr
+        )
+        assert (
+            "WARN"
+            not in minikafka(f"{line} -X {argument}=9000", bootstrap=bootstrap, stdin="x" * 2000).stderr
+        )
 
 
 def test_commands_work_with_the_file_of_an_application(bootstrap: str, topic: str, tmp_path: Path) -> None:
     file = tmp_path / "client.properties"
     file.write_text("enable.auto.offset.store=false\nauto.offset.reset=smallest\nmessage.max.bytes=1000\n")
     config = f"--command-config {file}"
-    assert "WARN" not in run(bootstrap, f"topic create {topic} --partitions 1 {config}").stderr
+    assert (
+        "WARN" not in minikafka(f"topic create {topic} --partitions 1 {config}", bootstrap=bootstrap).stderr
+    )
     # Kafka's producer does not know the limit.
     lines = "a\nb\nc\n" + "x" * 2000
-    assert not run(bootstrap, f"kafka-console-producer --topic {topic} {config}", lines).stderr
+    assert not minikafka(
+        f"kafka-console-producer --topic {topic} {config}", bootstrap=bootstrap, stdin=lines
+    ).stderr
 
     consume = f"consume {topic} -g {topic} -c 1 {config}"
-    first = run(bootstrap, consume)
+    first = minikafka(consume, bootstrap=bootstrap)
     assert first.stdout == "a\n" and "enable.auto.offset.store=false is ignored" in first.stderr
-    second = run(
-        bootstrap, f"kafka-console-consumer --topic {topic} --group {topic} --max-messages 1 {config}"
+    second = minikafka(
+        f"kafka-console-consumer --topic {topic} --group {topic} --max-messages 1 {config}",
+        bootstrap=bootstrap,
     )
     assert second.stdout == "b\n" and "offset.store" not in second.stderr
-    assert run(bootstrap, consume).stdout == "c\n"
+    assert minikafka(consume, bootstrap=bootstrap).stdout == "c\n"

@@ -1,16 +1,15 @@
 """Rules on client requests, the lab's actions on groups and several nodes, `wait` and `clients`."""
 
 import concurrent.futures
-import json
-import subprocess
 import time
 
 import pytest
 from clients import ask, codec
-from cluster import BINARY, Cluster, eventually, probe
+from cluster import Cluster, eventually, probe
 from confluent_kafka import Consumer, Producer, TopicPartition
 from lab_client import Lab, request
 from metrics import Metrics
+from runner import minikafka
 from stored_batches import producer_epochs
 
 NOT_ENOUGH_REPLICAS, NOT_LEADER, OUT_OF_ORDER, INVALID_RECORD = 19, 6, 45, 87
@@ -28,16 +27,8 @@ def mk(c):
 
     def run(*words, code=0):
         environment = {"MINIKAFKA_BOOTSTRAP": c.bootstrap, "MINIKAFKA_UI": Lab.of(c).url}
-        result = subprocess.run(
-            [BINARY, *map(str, words)],
-            env=environment,
-            capture_output=True,
-            text=True,
-            timeout=120,
-            check=False,
-        )
-        assert result.returncode == code, result
-        return result.stderr if code else json.loads(result.stdout) if "json" in words else result.stdout
+        result = minikafka(*words, env=environment, code=code)
+        return result.stderr if code else result.json() if "json" in words else result.stdout
 
     return run
 
@@ -437,36 +428,18 @@ def test_explain_judges_the_worst_partition_and_knows_automatic_creation(c, mk, 
 
 
 def test_rules_and_groups_work_on_a_secured_cluster(tmp_path):
-    def run(*words, code=0, text=""):
-        result = subprocess.run(
-            [BINARY, *words], cwd=tmp_path, input=text, capture_output=True, text=True, check=False
-        )
-        assert result.returncode == code, result
-        return result.stdout + result.stderr
-
     config = ["--command-config", "minikafka-data/security/client.properties"]
-    run(
-        "up",
-        "--detach",
-        "--secure",
-        "--lab",
-        "--fast",
-        "--base-port",
-        "0",
-        "--brokers",
-        "1",
-        "--controllers",
-        "1",
-        "--topic",
-        "t:2",
+    minikafka(
+        "up --detach --secure --lab --fast --base-port 0 --brokers 1 --controllers 1 --topic t:2",
+        cwd=tmp_path,
     )
     try:
-        run("wait", "healthy")
-        run("lab", "fail", "produce", "--topic", "t", "--error", "INVALID_RECORD", "--count", "1")
-        assert "INVALID_RECORD" in run("produce", "t", *config, code=1, text="x\n")
-        run("produce", "t", *config, text="x\n")
-        assert "User:admin" in run("clients", "--all", "-o", "json", *config)
+        minikafka("wait healthy", cwd=tmp_path)
+        minikafka("lab fail produce --topic t --error INVALID_RECORD --count 1", cwd=tmp_path)
+        assert "INVALID_RECORD" in minikafka("produce t", *config, stdin="x\n", cwd=tmp_path, code=1).output
+        minikafka("produce t", *config, stdin="x\n", cwd=tmp_path)
+        assert "User:admin" in minikafka("clients --all -o json", *config, cwd=tmp_path).output
         address = (tmp_path / "minikafka-data/config/ui-address").read_text().split("/")[2]
         assert request(address, "GET", "/v1/lab/rules").status == 401
     finally:
-        run("down")
+        minikafka("down", cwd=tmp_path)

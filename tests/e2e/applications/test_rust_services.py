@@ -10,11 +10,12 @@ import urllib.request
 
 import check_apps
 import pytest
-from cluster import BINARY, ROOT
+from cluster import ROOT
 from confluent_kafka import ConsumerGroupTopicPartitions
 from confluent_kafka.admin import AdminClient
 from findings import producer, send
 from ports import free_base, release
+from runner import minikafka
 from waiting import eventually
 
 EXAMPLES = ROOT / "target/debug/examples"
@@ -88,8 +89,8 @@ def test_the_workers_copy_what_the_web_handler_has_stored(c, request):
         stop(web)
 
     with running("workers", "orders", "copies", c.bootstrap) as workers:
-        words = [BINARY, "consume", "copies", "-b", c.bootstrap, "--from", "beginning", "--max", "5"]
-        assert subprocess.check_output(words, timeout=60) == b"order\n" * 5
+        copies = minikafka("consume copies --from beginning --max 5", bootstrap=c.bootstrap)
+        assert copies.stdout == "order\n" * 5
         stop(workers)
     offsets, members = offsets_and_members(c, "workers-orders-copies")
     assert (sum(offsets), members) == (5, 0)

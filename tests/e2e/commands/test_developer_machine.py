@@ -13,26 +13,18 @@ import pytest
 from cluster import BINARY, ROOT
 from confluent_kafka.admin import AdminClient
 from isolation import require_own_network
+from runner import minikafka
 
 SMALL = "--brokers 1 --controllers 1"
-
-
-def run(directory, words, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE):
-    command = [BINARY, *words.split()]
-    return subprocess.run(
-        command, cwd=directory, stdin=stdin, stdout=subprocess.PIPE, stderr=stderr, text=True, check=False
-    )
 
 
 @pytest.fixture
 def up(tmp_path):
     def up(words):
-        result = run(tmp_path, f"up --detach --base-port 0 {words}")
-        assert result.returncode == 0, result
-        return result
+        return minikafka(f"up --detach --base-port 0 {words}", cwd=tmp_path)
 
     yield up
-    run(tmp_path, "down")
+    minikafka("down", cwd=tmp_path, code=None)
 
 
 @pytest.mark.parametrize(("host", "secure"), [("127.0.0.7", True), ("localhost", False)])
@@ -53,7 +45,7 @@ def test_a_node_takes_its_own_settings(up, tmp_path):
     admin = AdminClient({"bootstrap.servers": json.loads(result.stdout.splitlines()[-1])["bootstrap"]})
     assert {it.id: it.rack for it in admin.describe_cluster().result(30).nodes} == {1: "a", 2: "b"}
     for setting, text in [("7:broker.rack=b", "node 7"), ("2:num.partitions=many", "num.partitions")]:
-        refused = run(tmp_path, f"up -d --data-dir other -X {setting}")
+        refused = minikafka(f"up -d --data-dir other -X {setting}", cwd=tmp_path, code=None)
         assert refused.returncode == 2 and text in refused.stderr and not (tmp_path / "other").exists()
 
 
@@ -62,7 +54,7 @@ def test_the_ui_comes_first_and_git_ignores_the_data(up, tmp_path):
         lines = up(f"{SMALL} --fresh").stdout.splitlines()
         assert next(it for it in lines if "127.0.0.1" in it).startswith("web UI: ")
         assert (tmp_path / "minikafka-data/.gitignore").read_text() == "*\n"
-        run(tmp_path, "down")
+        minikafka("down", cwd=tmp_path, code=None)
 
 
 def test_nohup_works_and_the_restart_command_can_be_pasted(tmp_path):
@@ -77,7 +69,7 @@ def test_nohup_works_and_the_restart_command_can_be_pasted(tmp_path):
             events = map(json.loads, process.stdout)
             ready = next(it for it in events if it["event"] == "ready")
             process.send_signal(signal.SIGHUP)
-            assert run(directory, f"topic create t -b {ready['bootstrap']}").returncode == 0
+            minikafka(f"topic create t -b {ready['bootstrap']}", cwd=directory)
             broker = ready["processes"][-1]
             os.kill(broker["pid"], signal.SIGKILL)
             assert shlex.split(next(events)["restart"]) == [program, "broker", "--config", broker["config"]]
@@ -127,11 +119,11 @@ def test_the_credentials_of_this_directory_apply_at_the_default_address(tmp_path
 def test_heal_stops_the_producer_of_a_scenario(up, tmp_path):
     require_own_network()
     up("--lab --fast --controllers 1")
-    failed = run(tmp_path, "lab scenario follower-reads")
+    failed = minikafka("lab scenario follower-reads", cwd=tmp_path, code=None)
     assert failed.returncode == 1 and "-X 3:broker.rack=c" in failed.stderr
-    assert "producer writes to lab-follower-reads" in run(tmp_path, "lab status").stdout
-    assert run(tmp_path, "lab heal").returncode == 0
-    assert "producer" not in run(tmp_path, "lab status").stdout
+    assert "producer writes to lab-follower-reads" in minikafka("lab status", cwd=tmp_path, code=None).stdout
+    minikafka("lab heal", cwd=tmp_path)
+    assert "producer" not in minikafka("lab status", cwd=tmp_path, code=None).stdout
 
 
 def test_the_guide_never_inherits_a_layout():

@@ -3,13 +3,13 @@
 import json
 import os
 import shutil
-import subprocess
 import sys
 
 import pytest
 from check_apps import APP, TOPICS, check
 from cluster import BINARY
 from minikafka import Cluster
+from runner import FAILURE, minikafka
 
 # Each part means something in a properties file, a list, a placeholder, a shell or the options of a JVM.
 ODD = " Example, Inc \\,\\u0041 a=b:c #!${env:HOME} ${file:/x,y:z} {dir} $x \"'`é日本\t, "
@@ -25,21 +25,13 @@ def odd(tmp_path, monkeypatch):
     return directory
 
 
-def run(directory, *words, stdin=""):
-    result = subprocess.run(
-        [BINARY, *words], cwd=directory, input=stdin, capture_output=True, text=True, check=False
-    )
-    assert result.returncode == 0, result
-    return result.stdout
-
-
 def assert_up_keeps_records(directory, *flags):
     try:
-        run(directory, "up", "--detach", "--base-port=0", *SMALL, *flags)
-        run(directory, "produce", "orders", stdin="first\n")
-        assert run(directory, "consume", "orders", "--from=beginning", "--max=1") == "first\n"
+        minikafka("up", "--detach", "--base-port=0", *SMALL, *flags, cwd=directory)
+        minikafka("produce orders", cwd=directory, stdin="first\n")
+        assert minikafka("consume orders", "--from=beginning", "--max=1", cwd=directory).stdout == "first\n"
     finally:
-        subprocess.run([BINARY, "down"], cwd=directory, check=False)
+        minikafka("down", cwd=directory, code=None)
     assert (directory / "minikafka-data" / "broker-1" / "orders-0").is_dir()
 
 
@@ -55,24 +47,27 @@ def test_a_cluster_runs_below_a_name_that_is_no_line_of_text(tmp_path, name):
 
 
 def test_a_data_directory_that_settings_cannot_name_is_refused(tmp_path):
-    up = [BINARY, "up", "--until-eof", "--data-dir", b"caf\xe9"]
-    result = subprocess.run(up, cwd=tmp_path, input=b"", capture_output=True, check=False)
-    assert result.returncode and b"is not UTF-8" in result.stderr and not list(tmp_path.iterdir())
+    result = minikafka(
+        "up --until-eof --data-dir", os.fsdecode(b"caf\xe9"), cwd=tmp_path, stdin="", code=FAILURE
+    )
+    assert b"is not UTF-8" in result.stderr_bytes and not list(tmp_path.iterdir())
 
 
 def test_the_lab_restarts_a_broker_in_an_odd_data_directory(odd):
     data = ("--data-dir", odd / ODD)
     try:
-        ready = run(odd, "up", "--detach", "--json", "--lab", "--base-port=0", *SMALL, *data).splitlines()[-1]
-        run(odd, "lab", "kill", "1", *data)
-        run(odd, "lab", "start", "1", *data)
-        run(odd, "wait", "healthy", "--timeout=60s", "-b", json.loads(ready)["bootstrap"])
+        ready = minikafka(
+            "up", "--detach", "--json", "--lab", "--base-port=0", *SMALL, *data, cwd=odd
+        ).stdout.splitlines()[-1]
+        minikafka("lab kill 1", *data, cwd=odd)
+        minikafka("lab start 1", *data, cwd=odd)
+        minikafka("wait healthy", "--timeout=60s", bootstrap=json.loads(ready)["bootstrap"], cwd=odd)
     finally:
-        subprocess.run([BINARY, "down", *data], check=False)
+        minikafka("down", *data, code=None)
 
 
 def test_run_works_in_an_odd_temporary_directory(odd):
-    assert run(odd, "run", "--secure", *SMALL, "--", BINARY, "topic", "create", "orders")
+    assert minikafka("run", "--secure", *SMALL, "--", BINARY, "topic", "create", "orders", cwd=odd).stdout
 
 
 def test_the_python_package_works_in_an_odd_temporary_directory(odd, monkeypatch):

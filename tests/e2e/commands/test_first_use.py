@@ -1,10 +1,9 @@
 """Commands as a new user types them: without flags, in the directory where `up` runs."""
 
-import subprocess
-
 import pytest
-from cluster import BINARY, eventually
+from cluster import eventually
 from isolation import require_own_network
+from runner import minikafka
 
 NOTE = "note: using the cluster in ./minikafka-data\n"
 
@@ -15,8 +14,7 @@ def run(request, tmp_path):
     require_own_network()
 
     def run(words, stdin=""):
-        command = [BINARY, *words.split()]
-        return subprocess.run(command, check=False, cwd=tmp_path, input=stdin, capture_output=True, text=True)
+        return minikafka(words, cwd=tmp_path, stdin=stdin, code=None)
 
     timers = "-X broker.session.timeout.ms=6000 -X broker.heartbeat.interval.ms=300"
     run.up = run(f"up --lab --detach --base-port 0 {timers} {' '.join(request.param)}")

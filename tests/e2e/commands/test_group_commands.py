@@ -7,6 +7,7 @@ import subprocess
 import confluent_kafka
 import pytest
 from cluster import BINARY, Cluster, eventually
+from runner import minikafka, run_program
 
 CONFIG = {
     "offsets.topic.num.partitions": 2,
@@ -26,15 +27,11 @@ def bootstrap():
 def run(bootstrap, topic):
     """Creates a topic with two partitions. In a command line, NAME is the topic and the group."""
 
-    def command(line, code=0, stdin="", stdout=subprocess.PIPE):
-        words = [BINARY, *line.replace("NAME", topic).split(), "--bootstrap-server", bootstrap]
-        done = subprocess.run(
-            words, input=stdin, stdout=stdout, stderr=subprocess.PIPE, text=True, timeout=60, check=False
-        )
-        assert done.returncode == code, done
+    def command(line, code=0, stdin=""):
+        result = minikafka(line.replace("NAME", topic), bootstrap=bootstrap, stdin=stdin, code=code)
         if code:
-            return done.stderr
-        return json.loads(done.stdout) if "-o json" in line else done.stdout
+            return result.stderr
+        return result.json() if "-o json" in line else result.stdout
 
     command("topic create NAME --partitions 2")
     command("produce NAME -p 0", stdin="a\nb\nc\nd\n")
@@ -47,9 +44,10 @@ def committed(run):
 
 def test_consume_commits_exactly_what_it_printed(run, topic):
     assert run("consume NAME -g NAME --from beginning -c 1") == "a\n"
-    with open("/dev/full", "w") as full:
-        assert "standard output" in run("consume NAME -g NAME", code=1, stdout=full)
-        run("kafka-console-consumer.sh --topic NAME --group NAME", stdout=full)
+    into_full_device = ["sh", "-c", 'exec "$@" >/dev/full', "sh", BINARY]
+    flags = ["--topic", topic, "--group", topic, "--bootstrap-server", bootstrap]
+    assert "standard output" in run_program(*into_full_device, "consume", *flags, code=1).stderr
+    run_program(*into_full_device, "kafka-console-consumer.sh", *flags)
     [listed] = [group for group in run("group list -o json")["groups"] if group["group"] == topic]
     assert (listed["state"], listed["members"], listed["lag"]) == ("Empty", 0, 3)
     assert run("kafka-console-consumer.sh --include NAME.* --group NAME --max-messages 1") == "b\n"
@@ -155,8 +153,7 @@ def test_a_partition_without_a_leader_has_no_lag_and_no_end():
         c.create("t", [[2]])
 
         def run(line):
-            words = [BINARY, *line.split(), "-b", c.brokers[1].kafka, "-o", "json"]
-            return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
+            return minikafka(f"{line} -o json", bootstrap=c.brokers[1].kafka, code=None)
 
         assert run("group reset g --topic t --to end").returncode == 0
         c.brokers[2].stop()
@@ -182,9 +179,7 @@ def test_exit_eof_ends_a_member_that_is_given_no_partition(run, bootstrap, topic
 
 def test_a_groups_name_cannot_add_a_line(bootstrap, run, topic):
     def output(*words: str) -> str:
-        command = [str(BINARY), *words, "first\nsecond", "-b", bootstrap]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        return done.stdout + done.stderr
+        return minikafka(*words, "first\nsecond", bootstrap=bootstrap, code=None).output
 
     output("consume", topic, "--from", "beginning", "-c", "1", "-g")
     assert r"Group first\nsecond: " in output("group", "describe")

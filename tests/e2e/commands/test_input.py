@@ -1,12 +1,12 @@
 """Commands accept files, addresses and topic names in the forms that people save and type."""
 
-import json
 import subprocess
 
 import pytest
 from clients import ask
 from cluster import BINARY, ROOT, eventually
 from config_support import wait
+from runner import minikafka, run_program
 from standalone import Standalone
 
 ENCODINGS = {
@@ -19,23 +19,15 @@ ENCODINGS = {
 }
 
 
-def run(*args, stdin=b"", code=0):
-    done = subprocess.run(
-        [BINARY, *map(str, args)], input=stdin, capture_output=True, timeout=60, check=False
-    )
-    assert done.returncode == code, done.stderr
-    return done
-
-
 def consume(node, topic):
-    return run("consume", topic, "-b", node.kafka, "--from", "beginning", "--to", "end").stdout
+    return minikafka("consume", topic, "-b", node.kafka, "--from", "beginning", "--to", "end").stdout_bytes
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     with Standalone(tmp_path_factory.mktemp("input")) as cluster:
         node = cluster.add("node")
-        run("produce", "orders", "-b", node.kafka, stdin=b"first\n")
+        minikafka("produce orders", bootstrap=node.kafka, stdin=b"first\n")
         yield node
 
 
@@ -67,59 +59,69 @@ def restart(tmp_path):
 
 def test_client_file_encodings(node, save):
     flags = ["--bootstrap-server", node.kafka, "--command-config", save("max.request.size=200\n# café\n")]
-    assert b"200" in run("produce", "orders", *flags, stdin=b"x" * 300, code=1).stderr
-    assert b"200" in run("kafka-console-producer", "--topic", "orders", *flags, stdin=b"x" * 300).stderr
+    assert b"200" in minikafka("produce orders", *flags, stdin=b"x" * 300, code=1).stderr_bytes
+    assert (
+        b"200"
+        in minikafka("kafka-console-producer", "--topic", "orders", *flags, stdin=b"x" * 300).stderr_bytes
+    )
 
 
 def test_container_file_encodings(save):
-    lines = run("container", "--print", "--config", save("node.id=7\n# café\n")).stdout.splitlines()
+    lines = minikafka(
+        "container", "--print", "--config", save("node.id=7\n# café\n")
+    ).stdout_bytes.splitlines()
     assert b"controller.quorum.voters=7@localhost:9093" in lines
 
 
 @pytest.mark.parametrize("encoding", ["bom", "utf16le", "gbk"])
 def test_server_file_encodings(restart, encoding):
     node = restart(lambda text: ENCODINGS[encoding](text + "# café\nnum.partitions=4\n"))
-    assert json.loads(run("topic", "create", "t", "-b", node.kafka, "-o", "json").stdout)["partitions"] == 4
+    assert minikafka("topic create t", "-b", node.kafka, "-o", "json").json()["partitions"] == 4
 
 
 def test_json_file_encodings(node, save):
     file = save('{"note": "café",\n"partitions": [{"topic": "orders", "partition": 0}]}\n')
     flags = ["--bootstrap-server", node.kafka, "--election-type", "preferred", "--path-to-json-file", file]
-    assert b"orders-0" in run("kafka-leader-election", *flags).stdout
+    assert b"orders-0" in minikafka("kafka-leader-election", *flags).stdout_bytes
     clean = ROOT / "docs/reference/performance/failover.json"
-    assert run("bench", "report", save(clean.read_text())).stdout == run("bench", "report", clean).stdout
+    assert (
+        minikafka("bench report", save(clean.read_text())).stdout_bytes
+        == minikafka("bench report", clean).stdout_bytes
+    )
 
 
 def test_payload_file_encodings(node, save, topic):
     flags = ["--num-records", 2, "--partitions", 1, "--keep", "--payload-file", save("value\n")]
-    run("bench", "produce", topic, "-b", node.kafka, *flags)
+    minikafka("bench produce", topic, "-b", node.kafka, *flags)
     assert consume(node, topic) == b"value\nvalue\n"
 
 
 @pytest.mark.parametrize("encoding", ["bom", "utf16le", "utf16be", "crlf"])
 @pytest.mark.parametrize("command", ["produce", "kafka-console-producer"])
 def test_standard_input_encodings(node, topic, command, encoding):
-    run(command, "--topic", topic, "--bootstrap-server", node.kafka, stdin=ENCODINGS[encoding]("café\nb\n"))
+    minikafka(
+        command, "--topic", topic, "--bootstrap-server", node.kafka, stdin=ENCODINGS[encoding]("café\nb\n")
+    )
     assert consume(node, topic).decode() == "café\nb\n"
 
 
 def test_binary_records_are_unchanged(node, topic):
     records = b"\xff\xfe\x00\x01\ncaf\xe9\n"
-    run("produce", topic, "-b", node.kafka, stdin=records)
+    minikafka("produce", topic, bootstrap=node.kafka, stdin=records)
     assert consume(node, topic) == records
 
 
 def test_consume_starts_where_the_client_file_says(node, topic, tmp_path):
-    run("produce", topic, "-b", node.kafka, stdin=b"first\n")
+    minikafka("produce", topic, bootstrap=node.kafka, stdin=b"first\n")
     (tmp_path / "client").write_text("auto.offset.reset=earliest\n")
     command = ["consume", topic, "--exit-eof", "-b", node.kafka, "--command-config", tmp_path / "client"]
-    assert run(*command).stdout == b"first\n"
-    assert run(*command, "--from", "end").stdout == b""
+    assert minikafka(*command).stdout_bytes == b"first\n"
+    assert minikafka(*command, "--from", "end").stdout_bytes == b""
 
 
 @pytest.mark.parametrize("tool", ["features", "metadata-quorum", "transactions"])
 def test_escaping_leaves_the_line_breaks_of_a_tools_help(tool):
-    text = run(f"kafka-{tool}.sh", "--help", code=int(tool == "transactions")).stdout
+    text = minikafka(f"kafka-{tool}.sh", "--help", code=int(tool == "transactions")).stdout_bytes
     assert text.count(b"\n") > 5 and b"\\n" not in text
 
 
@@ -127,11 +129,11 @@ def test_a_vendor_key_warns_and_a_typo_fails(node, tmp_path):
     file = tmp_path / "client.properties"
     command = ["topic", "list", "-b", node.kafka, "--command-config", file, "-o", "json"]
     file.write_text("schema.registry.url=unused\n")
-    done = run(*command)
-    assert b"schema.registry.url" in done.stderr and "orders" in json.loads(done.stdout)["topics"]
+    done = minikafka(*command)
+    assert b"schema.registry.url" in done.stderr_bytes and "orders" in done.json()["topics"]
     for typo in ("linger.mss", "linger.seconds", "KAFKA_LINGER_MS"):
         file.write_text(f"{typo}=1\n")
-        assert b"did you mean linger.ms" in run(*command, code=2).stderr
+        assert b"did you mean linger.ms" in minikafka(*command, code=2).stderr_bytes
 
 
 def test_a_server_warns_about_foreign_keys(tmp_path):
@@ -147,32 +149,32 @@ def test_a_single_node_needs_only_a_controller_bootstrap_server(tmp_path):
         node = cluster.add(
             "node", {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": servers}
         )
-        assert json.loads(run("quorum", "status", "-b", node.kafka, "-o", "json").stdout)["leader"] == 1
+        assert minikafka("quorum status", "-b", node.kafka, "-o", "json").json()["leader"] == 1
 
 
 @pytest.mark.parametrize("line", ["acks all", "acks : a\\\n  ll", "batch.size=0", "buffer.memory=4294967296"])
 def test_java_client_settings(node, topic, tmp_path, line):
     file = tmp_path / "client.properties"
     file.write_text(line + "\n")
-    run("produce", topic, "-b", node.kafka, "--command-config", file, stdin=b"a\n")
+    minikafka("produce", topic, "-b", node.kafka, "--command-config", file, stdin=b"a\n")
     assert consume(node, topic) == b"a\n"
 
 
 @pytest.mark.parametrize("form", ["PLAINTEXT://{}", "plaintext://{}/", " {}/ "])
 def test_address_forms(node, form):
     for command in ["topic list", "kafka-topics --list", "kafka-get-offsets", "explain orders"]:
-        assert b"orders" in run(*command.split(), "--bootstrap-server", form.format(node.kafka)).stdout
+        assert b"orders" in minikafka(command, "--bootstrap-server", form.format(node.kafka)).stdout_bytes
 
 
 def test_http_addresses_may_be_urls(node):
-    assert run("health", "--at", f"http://{node.http}/").stdout == b"ready\n"
-    assert b"orders" in run("explain", "orders", "--at", f"http://{node.http}/").stdout
+    assert minikafka("health", "--at", f"http://{node.http}/").stdout_bytes == b"ready\n"
+    assert b"orders" in minikafka("explain orders", "--at", f"http://{node.http}/").stdout_bytes
 
 
 @pytest.mark.parametrize("flag", ["", "--topic"])
 def test_a_topic_is_positional_or_a_flag(node, topic, flag):
     def output(command):
-        return run(*command.format(f"{flag} {topic}").split(), "-b", node.kafka, stdin=b"a\n").stdout.decode()
+        return minikafka(command.format(f"{flag} {topic}"), bootstrap=node.kafka, stdin=b"a\n").stdout
 
     for command in [
         "topic create {}",
@@ -210,7 +212,7 @@ def test_a_topic_is_positional_or_a_flag(node, topic, flag):
     ],
 )
 def test_a_missing_or_ambiguous_topic_is_a_usage_error(node, command):
-    assert b"topic" in run(*command.split(), "-b", node.kafka, code=2).stderr.lower()
+    assert b"topic" in minikafka(command, bootstrap=node.kafka, code=2).stderr_bytes.lower()
 
 
 def test_a_long_line_fails_before_it_ends(node, topic):
@@ -224,28 +226,33 @@ def test_a_long_line_fails_before_it_ends(node, topic):
 
 def test_the_console_producer_skips_a_long_line(node, topic):
     lines = b"a\n" + b"x" * 3_000_000 + b"\nb\n"
-    done = run("kafka-console-producer", "--topic", topic, "--bootstrap-server", node.kafka, stdin=lines)
-    assert done.stderr.count(b"RecordTooLargeException") == 1
+    done = minikafka(
+        "kafka-console-producer", "--topic", topic, "--bootstrap-server", node.kafka, stdin=lines
+    )
+    assert done.stderr_bytes.count(b"RecordTooLargeException") == 1
     assert consume(node, topic) == b"a\nb\n"
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_completions(shell):
-    assert b"replication-factor" in run("completions", shell).stdout
+    assert b"replication-factor" in minikafka("completions", shell).stdout_bytes
 
 
 def test_the_client_file_supplies_the_brokers_unless_a_flag_does(node, tmp_path):
     path = tmp_path / "client.properties"
     path.write_text(f"bootstrap.servers={node.kafka}\n")
-    assert b"orders" in run("topic", "list", "--command-config", path, "--timeout", "30 s").stdout
+    assert b"orders" in minikafka("topic list", "--command-config", path, "--timeout", "30 s").stdout_bytes
     with Standalone(tmp_path) as cluster:
         other = cluster.add("node")
-        assert b"orders" not in run("topic", "list", "--command-config", path, "-b", other.kafka).stdout
+        assert (
+            b"orders"
+            not in minikafka("topic list", "--command-config", path, bootstrap=other.kafka).stdout_bytes
+        )
 
 
 @pytest.mark.parametrize("command", ["topic list", "kafka-topics --list"])
 def test_an_address_without_a_host_is_localhost(node, command):
-    assert b"orders" in run(*command.split(), "--bootstrap-server", ":" + node.kafka.split(":")[1]).stdout
+    assert b"orders" in minikafka(command, "--bootstrap-server", ":" + node.kafka.split(":")[1]).stdout_bytes
 
 
 @pytest.mark.parametrize(
@@ -262,7 +269,7 @@ def test_an_address_without_a_host_is_localhost(node, command):
 def test_a_valid_client_file_stops_no_command(node, topic, tmp_path, lines, commands):
     file = tmp_path / "client.properties"
     file.write_text(lines.replace(" ", "\n"))
-    run("produce", topic, "-b", node.kafka, stdin=b"a\n")
+    minikafka("produce", topic, bootstrap=node.kafka, stdin=b"a\n")
     by_kind = {
         "admin": ["topic list", "topic list --timeout 5s", "kafka-topics --list"],
         "produce": [
@@ -276,7 +283,7 @@ def test_a_valid_client_file_stops_no_command(node, topic, tmp_path, lines, comm
         ],
     }
     for command in (command for kind in commands.split() for command in by_kind[kind]):
-        run(*command.split(), "--bootstrap-server", node.kafka, "--command-config", file, stdin=b"a\n")
+        minikafka(command, "--bootstrap-server", node.kafka, "--command-config", file, stdin=b"a\n")
 
 
 def test_no_row_of_an_offsets_file_is_skipped_silently(node, tmp_path):
@@ -286,17 +293,17 @@ def test_no_row_of_an_offsets_file_is_skipped_silently(node, tmp_path):
         file.write_bytes(text)
         flags = [word for group in groups for word in ("--group", group)]
         command = "kafka-consumer-groups --reset-offsets --dry-run --export --bootstrap-server"
-        return run(*command.split(), node.kafka, "--from-file", file, *flags, code=code)
+        return minikafka(command, node.kafka, "--from-file", file, *flags, code=code)
 
     assert (
         b"offsets.csv:3: the row has four columns"
-        in reset(b"orders,0,0\n\norders,1,1,200\n", "g", code=1).stderr
+        in reset(b"orders,0,0\n\norders,1,1,200\n", "g", code=1).stderr_bytes
     )
-    assert b"offsets.csv:1:" in reset(b"orders,1,1,200\n", "g", code=1).stderr
-    assert b"offsets.csv:2:" in reset(b"g,orders,0,0\r\nother,orders,0,0\r\n", "g").stderr
-    assert b"replaces an earlier one" in reset(b"orders,0,1\norders,0,0\n", "g").stderr
+    assert b"offsets.csv:1:" in reset(b"orders,1,1,200\n", "g", code=1).stderr_bytes
+    assert b"offsets.csv:2:" in reset(b"g,orders,0,0\r\nother,orders,0,0\r\n", "g").stderr_bytes
+    assert b"replaces an earlier one" in reset(b"orders,0,1\norders,0,0\n", "g").stderr_bytes
     rows = b'"a\nb,""",orders,0,0\ng,orders,0,0\n'
-    assert reset(rows, 'a\nb,"', "g").stdout == rows + b"\n"
+    assert reset(rows, 'a\nb,"', "g").stdout_bytes == rows + b"\n"
 
 
 @pytest.mark.parametrize(
@@ -316,8 +323,8 @@ def test_a_bad_election_file_gets_its_cause(node, tmp_path, text, cause):
         f"kafka-leader-election --election-type preferred --bootstrap-server {node.kafka} --path-to-json-file"
     )
     limited = ["sh", "-c", 'ulimit -v 1048576 && exec "$@"', "sh", BINARY, *command.split(), file]
-    result = subprocess.run(limited, capture_output=True, timeout=90, check=False)
-    assert result.returncode == 1 and cause in result.stderr, result.stderr
+    result = run_program(*limited, code=1)
+    assert cause in result.stderr_bytes, result
 
 
 def test_a_subscription_is_in_re2s_dialect(node):

@@ -1,11 +1,10 @@
 """kafka-transactions.sh, the consume commands and the dump tool on transactional data."""
 
-import subprocess
-
 import pytest
-from cluster import BINARY, NO_RETENTION, Cluster, eventually, probe
+from cluster import NO_RETENTION, Cluster, eventually, probe
 from codec import batch
 from confluent_kafka import KafkaException, Producer
+from runner import minikafka
 
 TRANSACTIONAL = 0x10
 
@@ -19,14 +18,10 @@ def c():
         yield cluster
 
 
-def run(line, code=0):
-    done = subprocess.run([BINARY, *line.split()], capture_output=True, text=True, timeout=90, check=False)
-    assert done.returncode == code, done
-    return done.stderr if code else done.stdout
-
-
 def tool(c, line, code=0):
-    return run(f"kafka-transactions.sh --bootstrap-server {c.bootstrap} {line}", code)
+    """Returns the standard output of the transactions tool, or its standard error if it must fail."""
+    result = minikafka(f"kafka-transactions.sh --bootstrap-server {c.bootstrap} {line}", code=code)
+    return result.stderr if code else result.stdout
 
 
 def rows(c, line, columns):
@@ -35,7 +30,7 @@ def rows(c, line, columns):
 
 
 def consume(c, topic, flags):
-    return run(f"consume {topic} -b {c.bootstrap} --from beginning {flags}").split()
+    return minikafka(f"consume {topic} -b {c.bootstrap} --from beginning {flags}").stdout.split()
 
 
 def write(c, topic, *endings):
@@ -60,16 +55,16 @@ def test_isolation_levels_and_the_dump_tool(c, topic):
     for flags in ("-e", "--to end", f"-e --group {topic}"):
         assert consume(c, topic, f"--isolation-level read_committed {flags}") == ["commit"]
     console = f"kafka-console-consumer.sh --bootstrap-server {c.bootstrap} --topic {topic} --from-beginning"
-    assert run(f"{console} --isolation-level read_committed --max-messages 1") == "commit\n"
+    assert minikafka(f"{console} --isolation-level read_committed --max-messages 1").stdout == "commit\n"
 
     [producer] = rows(c, f"describe --transactional-id {topic}", "ProducerId")
     segment = c.brokers[1].data / f"{topic}-0" / ("0" * 20)
     for command in ("kafka-dump-log.sh --files", "log dump"):
-        assert run(f"{command} {segment}.txnindex").splitlines()[1:] == [
+        assert minikafka(f"{command} {segment}.txnindex").stdout.splitlines()[1:] == [
             f"version: 0 producerId: {producer} firstOffset: 0 lastOffset: 1 lastStableOffset: 2",
             f"version: 0 producerId: {producer} firstOffset: 4 lastOffset: 5 lastStableOffset: 6",
         ]
-    log = run(f"kafka-dump-log.sh --deep-iteration --files {segment}.log")
+    log = minikafka(f"kafka-dump-log.sh --deep-iteration --files {segment}.log").stdout
     assert (log.count("endTxnMarker: ABORT"), log.count("endTxnMarker: COMMIT")) == (2, 1)
 
 

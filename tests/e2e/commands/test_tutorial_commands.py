@@ -17,6 +17,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from crashes import node_process
 from kafka.record import MemoryRecords
 from ports import free_base
+from runner import minikafka
 from tool_cases import CASES, Place, all_cases, difference
 
 RECORDED = {case.number: case for case in all_cases(one_node=True).values()}
@@ -111,11 +112,7 @@ def play(place: Place, *numbers: int, on_copy: bool = False) -> None:
 
 def run(place: Place, line: str, code: int = 0) -> str:
     """Returns the standard output of a tool, or its standard error if it must fail."""
-    words = [str(BINARY.resolve()), *shlex.split(line)]
-    if place.bootstrap:
-        words += ["--bootstrap-server", place.bootstrap]
-    ran = subprocess.run(words, cwd=place.folder, capture_output=True, text=True, timeout=60, check=False)
-    assert ran.returncode == code, ran
+    ran = minikafka(*shlex.split(line), bootstrap=place.bootstrap, cwd=place.folder, code=code)
     return ran.stderr if code else ran.stdout
 
 

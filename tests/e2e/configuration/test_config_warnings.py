@@ -1,22 +1,15 @@
 """Setting a key or mode that has no effect gives a warning with the reason."""
 
-import subprocess
-
 import pytest
 from clients import BROKER, TOPIC, ask, configure
-from cluster import BINARY
 from config_support import Log, create_topic, restart, small_cluster, wait
+from runner import minikafka
 
 
 @pytest.fixture
 def c():
     with small_cluster() as running:
         yield running
-
-
-def stderr_of(c, *arguments):
-    command = [BINARY, *arguments, "-b", c.bootstrap]
-    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stderr
 
 
 def warnings(node, *parts):
@@ -33,9 +26,13 @@ def warnings(node, *parts):
 )
 def test_topic_settings(c, topic, key, value, reason):
     broker = c.brokers[1]
-    assert reason in stderr_of(c, "topic", "create", topic, "--config", f"{key}={value}")
+    assert (
+        reason in minikafka("topic create", topic, "--config", f"{key}={value}", bootstrap=c.bootstrap).stderr
+    )
     wait("the broker knows the topic", lambda: c.partition(topic))
-    assert reason in stderr_of(c, "configs", "set", "--topic", topic, f"{key}={value}")
+    assert (
+        reason in minikafka("configs set", "--topic", topic, f"{key}={value}", bootstrap=c.bootstrap).stderr
+    )
     resource = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": [{"Name": key, "Value": value}]}
     ask(broker, "AlterConfigs", 2, {"Resources": [resource]})
     wait("one warning per request", lambda: len(warnings(broker, f"topic {topic}: {key}", reason)) == 3)
@@ -55,25 +52,22 @@ def test_topic_settings(c, topic, key, value, reason):
 )
 def test_dynamic_broker_settings(c, target, setting, reason):
     key = setting.split("=")[0]
-    assert reason in stderr_of(c, "configs", "set", target, setting)
+    assert reason in minikafka("configs set", target, setting, bootstrap=c.bootstrap).stderr
     wait("the warning", lambda: warnings(c.brokers[1], key, reason))
-    assert stderr_of(c, "configs", "unset", target, key) == ""
+    assert minikafka("configs unset", target, key, bootstrap=c.bootstrap).stderr == ""
     assert "hunter2" not in c.brokers[1].log()
 
 
 def test_dynamic_secrets_are_not_shown(c):
-    def output(*arguments, code=0, cwd=None):
-        command = [BINARY, *arguments]
-        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, cwd=cwd)
-        assert result.returncode == code, result
-        return result.stdout + result.stderr
 
     change = ["configs", "set", "-b", c.bootstrap]
-    texts = {"set": output(*change, "--broker=1", "sasl.jaas.config=hunter3", "vendor.license=hunter3")}
+    texts = {
+        "set": minikafka(*change, "--broker=1", "sasl.jaas.config=hunter3", "vendor.license=hunter3").output
+    }
     for flags in [["--broker=1"], [], ["--broker=1", "a=b", "-X"]]:
-        texts[str(flags)] = output(*change, *flags, "ssl.key.password:hunter3", code=2)
+        texts[str(flags)] = minikafka(*change, *flags, "ssl.key.password:hunter3", code=2).output
     for flag in ["produce --command-property", "compare --node-config"]:
-        texts[flag] = output("bench", *flag.split(), "ssl.key.password:hunter3", code=2)
+        texts[flag] = minikafka("bench", *flag.split(), "ssl.key.password:hunter3", code=2).output
     for node in c.nodes:
         texts |= {(node, path): str(node.get(path)) for path in ["/v1/events", "/v1/state", "/v1/config"]}
         texts[node] = node.log()
@@ -85,8 +79,8 @@ def test_dynamic_secrets_are_not_shown(c):
         "kafka-dump-log.sh --print-data-log --files",
     ]:
         for path in [segment, segment.name, f"./{segment.name}"]:
-            texts[dump, path] = output(*dump.split(), path, cwd=segment.parent)
-    output("configs", "unset", "-b", c.bootstrap, "--broker=1", "sasl.jaas.config", "vendor.license")
+            texts[dump, path] = minikafka(dump, path, cwd=segment.parent).output
+    minikafka("configs unset", "-b", c.bootstrap, "--broker=1", "sasl.jaas.config", "vendor.license")
     assert [where for where, text in texts.items() if "hunter3" in text] == []
     assert "sasl.jaas.config=[hidden]" in texts["set"] and "payload: [hidden]" in texts[dump, path]
 
@@ -95,9 +89,19 @@ def test_only_applied_settings_without_effect_are_logged(c, topic):
     broker = c.brokers[1]
     key = "local.retention.bytes"
     assert create_topic(broker, topic, {key: "1"}, validate_only=True)["ErrorCode"] == 0
-    assert stderr_of(c, "topic", "create", topic, "--config", "cleanup.policy=compact") == ""
-    assert stderr_of(c, "configs", "set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1") == ""
-    assert stderr_of(c, "configs", "set", "--topic", topic, f"{key}=1", "--validate-only")
+    assert (
+        minikafka("topic create", topic, "--config", "cleanup.policy=compact", bootstrap=c.bootstrap).stderr
+        == ""
+    )
+    assert (
+        minikafka(
+            "configs set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1", bootstrap=c.bootstrap
+        ).stderr
+        == ""
+    )
+    assert minikafka(
+        "configs set", "--topic", topic, f"{key}=1", "--validate-only", bootstrap=c.bootstrap
+    ).stderr
     assert configure(broker, TOPIC, topic, local_retention_ms="soon")[0] != 0
     assign, delete = 0, 1
     for operation in (delete, assign):
@@ -110,7 +114,7 @@ def test_only_applied_settings_without_effect_are_logged(c, topic):
 def test_an_inherited_minimum_above_the_replication_factor(c, topic):
     log = Log(c)
     log.alter(BROKER, "", {"min.insync.replicas": 2})
-    printed = stderr_of(c, "topic", "create", topic)
+    printed = minikafka("topic create", topic, bootstrap=c.bootstrap).stderr
     log.alter(BROKER, "", {"min.insync.replicas": 1})
     assert "the effective minimum is 1" in printed
     wait("the warning", lambda: warnings(log.broker, topic, "the effective minimum is 1"))

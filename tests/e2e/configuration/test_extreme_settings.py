@@ -1,14 +1,14 @@
 """No setting crashes a node, hangs it or locks the operator out. Neither does a jump of the clock."""
 
 import re
-import subprocess
 
 import pytest
 from clients import BROKER, TOPIC, ask, configure, described
-from cluster import BINARY, ROOT, eventually, probe
+from cluster import ROOT, eventually, probe
 from config_support import DAY, Log, launch, restart, small_cluster, wait
 from connections import must_wait
 from group_support import Group, configs
+from runner import minikafka
 from shared_machine import SharedMachine
 from standalone import Standalone
 
@@ -113,8 +113,7 @@ def test_a_second_listener_is_the_way_back_from_a_connection_limit(tmp_path):
         restart(node, second)
         holder = probe.Conn(node.address())
         assert holder.call("ApiVersions", 0)["ErrorCode"] == 0
-        command = [BINARY, "configs", "unset", "--all-brokers", "max.connections", "-b", node.kafka]
-        subprocess.run(command, check=True)
+        minikafka("configs unset --all-brokers max.connections", bootstrap=node.kafka)
         wait("the limit is gone", lambda: "max.connections" not in configs(node, BROKER, ""))
 
 

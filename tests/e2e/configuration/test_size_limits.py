@@ -6,10 +6,11 @@ import subprocess
 import pytest
 from acl_cases import acl
 from clients import BROKER, SET, TOPIC, ask, codec, configure, produce_all, read_all
-from cluster import BINARY, HTTP_ACCESS, Cluster, eventually, probe
+from cluster import HTTP_ACCESS, Cluster, eventually, probe
 from config_support import create_topic, launch, restart, small_cluster, wait
 from group_support import GROUP, OFFSETS, Group, configs
 from oversized_fixture import ARCHIVE, KEY, LAYOUT, SIZE
+from runner import minikafka
 from upgrade_fixture import AUTHORIZER
 
 LONGEST = 32767
@@ -144,6 +145,6 @@ def test_a_cluster_that_stored_an_oversized_value_starts_again(tmp_path):
             request = {"Resources": [resource], "IncludeSynonyms": True}
             [entry] = ask(broker, "DescribeConfigs", version, request)["Results"][0]["Configs"]
             assert entry["Value"].endswith(f"xxx... ({SIZE} bytes)")
-        subprocess.run([BINARY, "configs", "unset", "--all-brokers", KEY, "-b", c.bootstrap], check=True)
+        minikafka("configs unset --all-brokers", KEY, bootstrap=c.bootstrap)
         wait("the value is gone", lambda: KEY not in configs(broker, BROKER, ""))
         assert all(node.alive() for node in c.nodes)

@@ -1,12 +1,12 @@
 """Voter changes through Kafka's requests and tool. The expected codes and output are those of Kafka 4.4.0."""
 
 import base64
-import subprocess
 import uuid
 
 from acl_cases import Connection
-from cluster import BINARY, Node, eventually
+from cluster import Node, eventually
 from deployment import Deployment
+from runner import minikafka
 
 REQUEST_TIMED_OUT = 7
 UNSUPPORTED_VERSION = 35
@@ -52,8 +52,8 @@ class Admin:
         return self.call("UpdateFeatures", 2, {"FeatureUpdates": [update]})
 
     def tool(self, *args: str) -> str:
-        words = [str(BINARY), "kafka-metadata-quorum.sh", "--bootstrap-server", self.cluster.bootstrap, *args]
-        return subprocess.run(words, stdout=subprocess.PIPE, text=True, timeout=120, check=False).stdout
+        servers = self.cluster.bootstrap
+        return minikafka("kafka-metadata-quorum.sh --bootstrap-server", servers, *args, code=None).stdout
 
 
 def test_voter_changes_respond_as_kafkas_do() -> None:

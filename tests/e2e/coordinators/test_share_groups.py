@@ -16,8 +16,9 @@ import programs
 import pytest
 from cases_share import ACCEPT, RELEASE, batch, ranges, results
 from clients import TOPIC, ask, configure, elect
-from cluster import BINARY, Cluster, eventually, probe
+from cluster import Cluster, eventually, probe
 from config_support import covers
+from runner import FAILURE, minikafka
 
 BOUNDS = {
     "heartbeat.interval.ms": (100, 200, 300),
@@ -219,9 +220,7 @@ def test_deliveries_survive_a_restart_of_every_broker(c, g):
 def test_a_member_above_its_quota_acquires_nothing(c, g):
     def set_quota(*words):
         entity = ["--alter", "--entity-type", "clients", "--entity-name", "probe"]
-        subprocess.check_output(
-            [BINARY, "kafka-configs.sh", "--bootstrap-server", c.bootstrap, *entity, *words]
-        )
+        minikafka("kafka-configs.sh", *entity, *words, bootstrap=c.bootstrap)
 
     def is_throttled():
         g.x.produce(g.topic, batch(1, value=b"x" * 200_000, ts=int(time.time() * 1000)))
@@ -325,11 +324,6 @@ def test_an_added_partition_is_read_from_its_beginning(c, g, is_stopped):
 
 
 def test_an_added_partition_counts_in_the_lag_of_a_group_without_members(c, g):
-    def run(*words):
-        return subprocess.run(
-            [BINARY, *words, "-b", c.bootstrap], capture_output=True, text=True, check=False
-        )
-
     g.configure(auto_offset_reset="latest")
     member = g.join()
     member.fetch(MaxWaitMs=0)
@@ -338,13 +332,13 @@ def test_an_added_partition_counts_in_the_lag_of_a_group_without_members(c, g):
     add_partition(c, g)
     g.produce(7, partition=1)
     g.produce(5, partition=2)
-    group = json.loads(run("group", "describe", g.id, "-o", "json").stdout)
+    group = minikafka("group describe", g.id, "-o", "json", bootstrap=c.bootstrap, code=None).json()
     assert [(it["partition"], it["committed_offset"], it["lag"]) for it in group["partitions"]] == [
         (0, 0, 0),
         (2, 0, 5),
     ]
     assert group["lag"] == 5
-    assert run("wait", "lag", g.id, "--timeout", "2s").returncode != 0
+    assert minikafka("wait lag", g.id, "--timeout", "2s", bootstrap=c.bootstrap, code=None).returncode != 0
     # Kafka's responses.
     assert [it["PartitionIndex"] for it in g.offsets(None)["Topics"][0]["Partitions"]] == [0, 1]
     assert start_offset(g, 2) == -1
@@ -504,20 +498,15 @@ def test_a_member_that_waits_for_more_bytes_keeps_its_turn_only_briefly(g):
 )
 def test_consume_explains_that_its_group_is_a_share_group(c, g, protocol, message):
     g.join()
-    command = [BINARY, "consume", g.topic.name, "-g", g.id, f"-Xgroup.protocol={protocol}", "-b", c.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert done.returncode != 0 and message in done.stderr, done.stderr
+    line = f"consume {g.topic.name} -g {g.id} -Xgroup.protocol={protocol}"
+    assert message in minikafka(line, bootstrap=c.bootstrap, code=FAILURE).stderr
 
 
 def test_the_tools_print_what_kafka_prints(c, g):
     def run(line):
-        words = line.replace("NAME", g.id).replace("TOPIC", g.topic.name).split()
-        done = subprocess.run(
-            [BINARY, *words, "--bootstrap-server", c.bootstrap], capture_output=True, text=True, check=False
-        )
-        text = (
-            (done.stdout + done.stderr).replace(g.id, "g").replace(g.topic.name, "t").replace(member.id, "m")
-        )
+        line = line.replace("NAME", g.id).replace("TOPIC", g.topic.name)
+        output = minikafka(line, bootstrap=c.bootstrap, code=None).output
+        text = output.replace(g.id, "g").replace(g.topic.name, "t").replace(member.id, "m")
         return [" ".join(line.split()) for line in text.splitlines() if line]
 
     def tool(line):
@@ -616,7 +605,6 @@ def test_three_members_share_a_topic_through_kills(c, g, client):
             victim.ready()
             write_until("the ISRs are full", lambda: all(len(c.partition(it)["isr"]) == 3 for it in topics))
         assert producer.flush(60) == 0
-        words = [BINARY, "wait", "lag", g.id, "--timeout", "90s", "-b", c.bootstrap]
-        subprocess.run(words, check=True)
+        minikafka(f"wait lag {g.id} --timeout 90s", bootstrap=c.bootstrap)
     assert set().union(*received.values()) == sent
     assert again == [], "no record returns after its acceptance was confirmed"

@@ -1,11 +1,11 @@
 """The lab, `explain`, `health` and `wait healthy` agree with the controller and with each other."""
 
 import json
-import subprocess
 
 import pytest
 from clients import BROKER, TOPIC, configure, produce_all
-from cluster import BINARY, Cluster, eventually
+from cluster import Cluster, eventually
+from runner import minikafka
 
 UNCLEAN = "unclean.leader.election.enable"
 UNHEALTHY, TIMED_OUT = 10, 5
@@ -26,20 +26,14 @@ def c():
         yield cluster
 
 
-def run(*words):
-    return subprocess.run(
-        [BINARY, *map(str, words)], capture_output=True, text=True, timeout=120, check=False
-    )
-
-
 def lab(c, *words):
-    done = run("lab", *words, "--address-file", c.data / "config" / "ui-address")
+    done = minikafka("lab", *words, "--address-file", c.data / "config" / "ui-address", code=None)
     assert done.returncode == 0, done
     return done
 
 
 def explain(c, topic):
-    return run("explain", topic, "-b", c.brokers[3].kafka).stdout
+    return minikafka("explain", topic, bootstrap=c.brokers[3].kafka, code=None).stdout
 
 
 def settings(c, topic):
@@ -51,8 +45,8 @@ def settings(c, topic):
 def verdicts(c):
     """The lab's status, and the exit codes of `health` and `wait healthy`."""
     status = json.loads(lab(c, "status", "-o", "json").stdout)["health"]["status"]
-    wait = run("wait", "healthy", "--timeout", "1s", "-b", c.bootstrap)
-    return status, run("health", "-b", c.bootstrap).returncode, wait.returncode
+    wait = minikafka("wait healthy", "--timeout", "1s", bootstrap=c.bootstrap, code=None)
+    return status, minikafka("health", bootstrap=c.bootstrap, code=None).returncode, wait.returncode
 
 
 def await_verdicts(c, *expected):
@@ -80,12 +74,15 @@ def kill_leader(c, topic):
 
 
 def fill_disk(c, broker, topic):
-    assert run("lab", "disk", c.brokers[broker].data, "--free", 0).returncode == 0
+    minikafka("lab disk", c.brokers[broker].data, "--free", 0)
     c.brokers[broker].has_outside_fault = True
 
     def is_full():
         produce_all(c.bootstrap, topic, [bytes(9000)], acks=1, retries=0)
-        return f"Broker {broker} cannot append" in run("explain", "--cluster", "-b", c.bootstrap).stdout
+        return (
+            f"Broker {broker} cannot append"
+            in minikafka("explain", "--cluster", bootstrap=c.bootstrap, code=None).stdout
+        )
 
     eventually("the disk is full", is_full, 30)
 
@@ -161,7 +158,7 @@ def test_a_full_disk_is_unhealthy_for_all(c):
     await_verdicts(c, "node_problem", UNHEALTHY, TIMED_OUT)
     assert "problem: Broker 1 cannot append: the disk of" in lab(c, "status").stdout
 
-    assert run("lab", "disk", c.brokers[1].data, "--unlimited").returncode == 0
+    minikafka("lab disk", c.brokers[1].data, "--unlimited")
     assert "the cluster is healthy" in lab(c, "heal").stdout
     await_verdicts(c, "healthy", 0, 0)
 
@@ -174,5 +171,6 @@ def test_a_replica_that_is_behind_is_unhealthy_for_all(lag_ms, status):
         produce_all(c.bootstrap, "t", [b"a"], acks=1)
         await_verdicts(c, status, UNHEALTHY, TIMED_OUT)
         assert (
-            "t-0 has a replica that is not in sync" in run("explain", "--cluster", "-b", c.bootstrap).stdout
+            "t-0 has a replica that is not in sync"
+            in minikafka("explain", "--cluster", bootstrap=c.bootstrap, code=None).stdout
         )

@@ -2,18 +2,17 @@
 
 import contextlib
 import json
-import os
 import select
 import socket
 import socketserver
 import struct
-import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from cluster import BINARY, Cluster, eventually
+from cluster import Cluster, eventually
 from isolation import require_own_network
+from runner import minikafka
 
 USAGE, CANNOT_CONNECT, TIMED_OUT = 2, 4, 5
 
@@ -23,10 +22,8 @@ def run(command, bootstrap, **env):
     require_own_network()
     program, *words = command.split()
     servers = ["--bootstrap-server", bootstrap] if bootstrap else []
-    arguments = [BINARY, program, *(servers + words if program.endswith(".sh") else words + servers)]
-    return subprocess.run(
-        arguments, input="x\n", capture_output=True, text=True, timeout=60, env=os.environ | env, check=False
-    )
+    arguments = servers + words if program.endswith(".sh") else words + servers
+    return minikafka(program, *arguments, stdin="x\n", env=env, code=None)
 
 
 def prints(command, bootstrap, text, **env):
@@ -158,13 +155,9 @@ class TestOneSurvivor:
 
     def test_the_servers_of_a_configuration_file_are_asked(self, address, tmp_path):
         (file := tmp_path / "client.properties").write_text(f"bootstrap.servers={address}\n")
-        command = [BINARY, "topic", "create", "x", "--timeout", "1s", "--command-config", file]
+        line = "topic create x --timeout 1s --command-config"
         eventually(
-            "the cause is printed",
-            lambda: (
-                b"no majority" in subprocess.run(command, capture_output=True, timeout=60, check=False).stderr
-            ),
-            40,
+            "the cause is printed", lambda: "no majority" in minikafka(line, file, code=None).stderr, 40
         )
 
     def test_explain_and_trace(self, address):

@@ -1,12 +1,12 @@
 """`explain --group` follows real groups through rebalances. Raw requests stop the members at each step."""
 
 import json
-import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from cluster import BINARY, Cluster, eventually, probe
+from cluster import Cluster, eventually, probe
+from runner import minikafka
 
 MEMBER_ID_REQUIRED = 79
 UNKNOWN_TOPIC_ID = 100
@@ -42,8 +42,7 @@ def coordinator(c):
 
 def explained(c, group, cause, *parts):
     def check():
-        command = [BINARY, "explain", "--group", group, "-o", "json", "-b", c.bootstrap]
-        result = json.loads(subprocess.run(command, capture_output=True, timeout=60, check=False).stdout)
+        result = minikafka("explain -o json --group", group, bootstrap=c.bootstrap, code=None).json()
         assert result["cause"] == cause and all(part in result["text"] for part in parts), result["text"]
         return result
 

@@ -16,11 +16,11 @@ from findings import (
     problems,
     producer,
     repeating,
-    run,
     send,
 )
 from isolation import require
 from published_port import published
+from runner import minikafka
 from secured import Setup
 from standalone import Standalone
 
@@ -77,20 +77,22 @@ def test_a_container_with_a_remapped_port_is_healthy(tmp_path):
         open(tmp_path / "server.log", "wb") as log,
         published(base + 1, base, [BINARY, "container"], environment, cwd=tmp_path, stdout=log, stderr=log),
     ):
-        eventually("the container is healthy", lambda: run(address, "health"), 60, every=0.5)
-        run(address, "topic create orders")
+        eventually(
+            "the container is healthy", lambda: minikafka("health", bootstrap=address).stdout, 60, every=0.5
+        )
+        minikafka("topic create orders", bootstrap=address)
         client = producer(address, client_id="shop")
         assert not send(client, "orders", partition=0)
         assert read_all(address, "orders") == [(0, b"v")]
 
         answer = await_no_problem(address, "orders")
         assert answer["cause"] == "nothing" and "connect" in answer["checked"]
-        assert "No problem found" in run(address, "explain orders")
+        assert "No problem found" in minikafka("explain orders", bootstrap=address).stdout
         await_no_problem(address)
-        run(address, "wait healthy")
+        minikafka("wait healthy", bootstrap=address)
 
         def lists_the_producer():
-            clients = json.loads(run(address, "clients -o json"))["clients"]
+            clients = minikafka("clients -o json", bootstrap=address).json()["clients"]
             return any(it["client_id"] == "shop" and it["produces_to"] == ["orders"] for it in clients)
 
         eventually("`clients` lists the producer", lists_the_producer, 60, every=0.5)
@@ -108,7 +110,7 @@ def s(tmp_path):
         s.address = c.add(
             "node", s.server() | SINGLE_REPLICAS | acls | {"minikafka.lab.faults.enable": None}
         ).kafka
-        run(s.address, "topic create orders")
+        minikafka("topic create orders", bootstrap=s.address)
         yield s
 
 
@@ -142,7 +144,7 @@ def test_an_acl_denies_a_producer_and_a_consumer(s):
     alice = s.librdkafka("SASL_PLAINTEXT", "PLAIN")
     with keeps_trying(alice):
         await_problem(s.address, "orders", "access_denied", "User:alice", "orders", "kafka-acls.sh")
-    run(s.address, "topic create other")
+    minikafka("topic create other", bootstrap=s.address)
     assert not problems(explain(s.address, "other"))
 
     consumer = Consumer(alice | {"group.id": "billing", "log_level": 0})

@@ -8,8 +8,9 @@ import pytest
 from clients import Raw, ask
 from cluster import Cluster, eventually
 from disk_faults import failing_calls, segment
-from findings import await_listed, await_no_problem, explain, one_node, run
+from findings import await_listed, await_no_problem, explain, one_node
 from metrics import Metrics
+from runner import minikafka
 
 
 def stray_metrics(node):
@@ -29,7 +30,7 @@ def test_a_stray_directory_is_shown_until_the_operator_removes_it(topic):
         eventually("there is no stray", lambda: stray_metrics(broker) == (0, 0), 30)
 
         broker.stop()
-        run(c.brokers[1].kafka, f"topic delete {topic}")
+        minikafka(f"topic delete {topic}", bootstrap=c.brokers[1].kafka)
         broker.start()
         broker.ready()
         [stray] = eventually("the log is set aside", lambda: list(broker.data.glob("*-stray")), 30)
@@ -45,8 +46,8 @@ def test_a_stray_directory_is_shown_until_the_operator_removes_it(topic):
         [finding] = stray_findings(c)
         assert finding["severity"] == "note"
         assert finding["seen"] == f"Broker 2 keeps 1 stray directory with {size} bytes: {stray}."
-        assert str(stray) in run(c.bootstrap, "explain")
-        run(c.bootstrap, "health")
+        assert str(stray) in minikafka("explain", bootstrap=c.bootstrap).stdout
+        minikafka("health", bootstrap=c.bootstrap)
         # A drain waits until this lists nothing.
         assert ask(broker, "DescribeLogDirs", 5, {"Topics": None})["Results"][0]["Topics"] == []
 

@@ -1,7 +1,5 @@
 """`explain --group` says why consumers get nothing, or do not advance. Each group has its topic's name."""
 
-import json
-
 import pytest
 from clients import TOPIC, configure
 from cluster import eventually
@@ -14,11 +12,11 @@ from findings import (
     one_node,
     producer,
     repeating,
-    run,
     send,
 )
 from group_members import CLIENTS, Members
 from group_support import Group
+from runner import minikafka
 from standalone import Standalone
 
 
@@ -73,7 +71,10 @@ class TestLastingTrouble:
         words = "nearly all the records", "more consumers cannot help", "keys"
         for subject in (f"--group {name}", name):
             await_problem(node.bootstrap, subject, "hot_partition", *words, within=120)
-        assert "add consumers" not in run(node.bootstrap, f"explain --group {name}").lower()
+        assert (
+            "add consumers"
+            not in minikafka(f"explain --group {name}", bootstrap=node.bootstrap).stdout.lower()
+        )
 
     def test_endless_rebalances(self, node, troubled):
         name, member = troubled["rebalancing"]
@@ -99,19 +100,24 @@ class TestLastingTrouble:
         name, member = troubled["rebalancing"]
         member.await_lines("read", 3)
         for command in (f"explain --group {name}", "clients"):
-            assert "another group.id" not in run(node.bootstrap, command)
+            assert "another group.id" not in minikafka(command, bootstrap=node.bootstrap).stdout
 
     def test_the_cluster_lists_them_and_stays_healthy(self, node, troubled):
         codes = {"stuck": "consumer_stuck", "hot": "hot_partition", "rebalancing": "members_keep_leaving"}
         for trouble, code in codes.items():
             await_listed(node.bootstrap, "", code, group=troubled[trouble][0])
-        eventually("the cluster is healthy", lambda: run(node.bootstrap, "health"), 60, every=0.5)
+        eventually(
+            "the cluster is healthy",
+            lambda: minikafka("health", bootstrap=node.bootstrap).stdout,
+            60,
+            every=0.5,
+        )
 
 
 def test_a_new_group_starts_at_the_end(node, members, topic):
     fill(node, topic, 10)
     member = members.start(topic, auto_offset_reset=None, enable_auto_commit="true")
-    run(node.bootstrap, f"wait stable {topic} --timeout 100s")
+    minikafka(f"wait stable {topic} --timeout 100s", bootstrap=node.bootstrap)
 
     # librdkafka commits only what it has read. The others commit their position.
     code = "no_committed_offset" if "librdkafka" in members.client else "started_at_end"
@@ -124,7 +130,7 @@ def test_more_consumers_than_partitions(node, members, topic):
     node.create(topic, [[1]])
     members.start(topic)
     members.start(topic)
-    run(node.bootstrap, f"wait stable {topic} --members 2 --timeout 100s")
+    minikafka(f"wait stable {topic} --members 2 --timeout 100s", bootstrap=node.bootstrap)
     words = "2 members for 1 partition", "add partitions", "different group ids"
     await_note(node.bootstrap, f"--group {topic}", "idle_members", *words)
 
@@ -167,7 +173,7 @@ def test_the_lag_is_only_markers(node, members, topic):
 
     words = "lag of 3", "marker", "Nothing needs fixing"
     await_note(node.bootstrap, f"--group {topic}", "lag_is_markers", *words)
-    assert "stuck" not in run(node.bootstrap, f"explain --group {topic}")
+    assert "stuck" not in minikafka(f"explain --group {topic}", bootstrap=node.bootstrap).stdout
 
 
 def test_a_consumer_uses_assign(node, members, topic):
@@ -176,7 +182,9 @@ def test_a_consumer_uses_assign(node, members, topic):
     with repeating(lambda: send(client, topic), every=0.5):
         members.start(topic, assign=0).await_lines("committed", 3)
         await_note(node.bootstrap, f"--group {topic}", "commits_without_members", "assign()", "advance")
-        assert "Start a consumer" not in run(node.bootstrap, f"explain --group {topic}")
+        assert (
+            "Start a consumer" not in minikafka(f"explain --group {topic}", bootstrap=node.bootstrap).stdout
+        )
 
 
 def test_a_consumer_uses_assign_beside_a_subscriber(node, members, topic):
@@ -188,7 +196,7 @@ def test_a_consumer_uses_assign_beside_a_subscriber(node, members, topic):
         await_problem(node.bootstrap, f"--group {topic}", "group_id_shared", "assign()", "another group.id")
 
         def warnings():
-            clients = json.loads(run(node.bootstrap, "clients -o json"))["clients"]
+            clients = minikafka("clients -o json", bootstrap=node.bootstrap).json()["clients"]
             return [warning for it in clients if it["client_id"] == topic for warning in it["warnings"]]
 
         found = {it["code"]: it["text"] for it in eventually("`clients` warns", warnings, 60, every=0.5)}

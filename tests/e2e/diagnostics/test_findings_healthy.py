@@ -15,11 +15,11 @@ from findings import (
     problems,
     producer,
     repeating,
-    run,
     send,
 )
 from group_members import Member, Members
 from group_support import Group
+from runner import minikafka
 
 ANSWERS = 100
 # The consumer that commits once a minute does so twice in this time.
@@ -182,4 +182,4 @@ def test_a_late_node_is_no_outage(starved, seconds):
             assert answer["cause"] != "not_checked" or answer["not_checked"], describe(answer)
             assert all(set(gap["steps"]).isdisjoint(answer["checked"]) for gap in answer["not_checked"])
         await_no_problem(asked)
-        run(asked, "wait healthy")
+        minikafka("wait healthy", bootstrap=asked)

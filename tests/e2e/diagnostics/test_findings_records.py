@@ -1,10 +1,8 @@
 """`explain TOPIC` says why a record is refused, cannot be read, or is not deleted."""
 
-import subprocess
-
 import pytest
 from clients import BROKER, ask, codec, configure, read_all
-from cluster import BINARY, Cluster, eventually
+from cluster import Cluster, eventually
 from config_support import HOUR, now
 from confluent_kafka import Consumer
 from findings import (
@@ -18,6 +16,7 @@ from findings import (
     repeating,
     send,
 )
+from runner import minikafka
 
 TRANSACTIONAL = 0x10
 
@@ -52,8 +51,7 @@ def test_a_misspelt_topic(node):
     assert send(producer(node.bootstrap, message_timeout_ms=1000), "paymnets")
     await_problem(node.bootstrap, "paymnets", "unknown", "paymnets", "does not exist", "spelling")
 
-    command = [BINARY, "explain", "paymnets", "-b", node.bootstrap]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=True)
+    result = minikafka("explain paymnets", bootstrap=node.bootstrap)
     assert "did you mean payments?" in result.stderr
 
 

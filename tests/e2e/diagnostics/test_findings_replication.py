@@ -11,9 +11,9 @@ from findings import (
     await_problem,
     producer,
     repeating,
-    run,
     send,
 )
+from runner import minikafka
 
 
 def await_isr(c, *brokers):
@@ -35,7 +35,7 @@ def test_records_with_acks_1_stay_invisible():
         await_problem(leader, "orders --acks 1", "records_invisible", *words, "acks=1")
         await_problem(leader, "orders", "isr_too_small", "min.insync.replicas")
         await_listed(leader, "orders", "records_invisible", *words)
-        assert "10 records above its high watermark" in run(leader, "explain orders")
+        assert "10 records above its high watermark" in minikafka("explain orders", bootstrap=leader).stdout
 
         c.heal()
         assert len(read_all(leader, "orders", count=10)) == 10

@@ -1,14 +1,12 @@
 """`minikafka health` against mock nodes."""
 
 import json
-import os
 import socket
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import isolation
 import pytest
-from cluster import BINARY
+from runner import minikafka
 
 # Correlation id 1, no error, no API keys, no throttle time, and one tagged field: 19787, the JSON.
 RESPONSE_START = bytes.fromhex("00000001 0000 01 00000000 01 cb9a01")
@@ -32,9 +30,7 @@ def test_only_a_problem_that_lasts_fails_the_check(causes, code):
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.settimeout(20)
         broker = pool.submit(respond, listener, causes)
-        command = [BINARY, "health", "-b", f"127.0.0.1:{listener.getsockname()[1]}"]
-        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        assert result.returncode == code, result.stderr
+        minikafka("health", bootstrap=f"127.0.0.1:{listener.getsockname()[1]}", code=code)
         broker.result()
 
 
@@ -44,8 +40,7 @@ def test_only_a_problem_that_lasts_fails_the_check(causes, code):
 def test_a_host_that_is_not_asked_is_reported(host, is_ignored):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        command = [BINARY, "health", "--at", f"{host}{closed.getsockname()[1]}"]
-        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        result = minikafka("health --at", f"{host}{closed.getsockname()[1]}", code=None)
     assert ("reaches only this machine" in result.stderr) == is_ignored, result.stderr
 
 
@@ -55,10 +50,7 @@ def test_the_variable_names_the_cluster_except_in_the_container_of_a_node():
         listener.settimeout(20)
         broker = pool.submit(respond, listener, ["nothing"])
 
-        def health(**variables):
-            variables["MINIKAFKA_BOOTSTRAP"] = f"127.0.0.1:{listener.getsockname()[1]}"
-            return subprocess.run([BINARY, "health"], env=os.environ | variables, timeout=60, check=False)
-
-        assert health(KAFKA_NODE_ID="1").returncode == 10
-        assert health().returncode == 0
+        variables = {"MINIKAFKA_BOOTSTRAP": f"127.0.0.1:{listener.getsockname()[1]}"}
+        minikafka("health", env=variables | {"KAFKA_NODE_ID": "1"}, code=10)
+        minikafka("health", env=variables)
         broker.result()

@@ -1,13 +1,13 @@
 """Nodes whose names resolve slowly or not at all, or whose addresses change."""
 
 import contextlib
-import subprocess
 
 from clients import produce_all
-from cluster import BINARY, eventually
+from cluster import eventually
 from config_support import launch, restart, small_cluster
 from isolation import require, require_own_network
 from name_server import name_server
+from runner import minikafka
 
 VOTERS = "controller.quorum.voters"
 
@@ -66,8 +66,7 @@ def test_explain_names_a_controller_that_dns_does_not_know(tmp_path):
         c.controllers[103].stop()
         c.nodes.remove(c.controllers[103])
         restart_with_names(c, dns)
-        command = [BINARY, "explain", c.create("t", [[1]]), "-b", c.bootstrap]
-        output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+        output = minikafka("explain", c.create("t", [[1]]), bootstrap=c.bootstrap, code=None).stdout
         assert "DNS cannot resolve controller-103.test" in output
 
 

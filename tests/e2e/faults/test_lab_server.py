@@ -13,6 +13,7 @@ import pytest
 from cluster import BINARY, Cluster, eventually, free_base
 from confluent_kafka import Consumer, TopicPartition
 from lab_client import TIMERS, Lab, polls, request
+from runner import minikafka
 
 FAULT = {"kind": "fetching", "action": "stop", "for_ms": 60000}
 
@@ -29,14 +30,6 @@ def lab(c):
     lab = Lab.of(c)
     lab.heal()
     return lab
-
-
-def run(*words, code=0):
-    result = subprocess.run(
-        [BINARY, *map(str, words)], capture_output=True, text=True, timeout=120, check=False
-    )
-    assert result.returncode == code, result
-    return result.stderr if code else result.stdout
 
 
 @contextlib.contextmanager
@@ -95,9 +88,11 @@ def test_bad_requests_say_what_is_wrong(c, lab):
     ]:
         response = lab.open(method, path, body)
         assert text in json.load(response)["error"] and response.status == status
-    assert "no node 9" in run("lab", "kill", 9, "--data-dir", c.data, code=3)
-    assert "--leader-of" in run("lab", "kill", "--data-dir", c.data, code=2)
-    assert "does not exist" in run("lab", "kill", "--leader-of", "x:0", "--data-dir", c.data, code=3)
+    assert "no node 9" in minikafka("lab kill", 9, "--data-dir", c.data, code=3).stderr
+    assert "--leader-of" in minikafka("lab kill", "--data-dir", c.data, code=2).stderr
+    assert (
+        "does not exist" in minikafka("lab kill", "--leader-of", "x:0", "--data-dir", c.data, code=3).stderr
+    )
 
 
 def test_the_stream_follows_the_logs_and_polling_ends_with_it(c, lab):
@@ -140,9 +135,7 @@ def test_a_stalled_follower_leaves_when_its_countdown_ends(lab):
 def test_killing_the_leader_by_name(c, lab):
     leader = c.partition("orders")["leader"]
     pid = lab.tables()["nodes"][str(leader)]["pid"]
-    record = json.loads(
-        run("lab", "kill", "--leader-of", "orders:0", "--wait", "-o", "json", "--ui", lab.url)
-    )
+    record = minikafka("lab kill", "--leader-of", "orders:0", "--wait", "-o", "json", "--ui", lab.url).json()
     assert not os.path.exists(f"/proc/{pid}")
     predictions = {prediction["kind"]: prediction for prediction in record["predictions"]}
     assert set(predictions) == {"fenced", "leaves_isr", "leader"}
@@ -150,8 +143,8 @@ def test_killing_the_leader_by_name(c, lab):
     eventually(
         "the predicted leader", lambda: c.partition("orders")["leader"] == predictions["leader"]["leader"], 30
     )
-    assert "exited" in run("lab", "status", "--data-dir", c.data)
-    assert f"Broker {leader} is unfenced" in run("lab", "start", leader, "--data-dir", c.data)
+    assert "exited" in minikafka("lab status", "--data-dir", c.data).stdout
+    assert f"Broker {leader} is unfenced" in minikafka("lab start", leader, "--data-dir", c.data).stdout
 
 
 def test_group_lag(c, lab):
@@ -181,7 +174,7 @@ def test_group_rows_have_owned_partitions_without_a_commit_and_commits_beyond_th
 
 
 def test_a_pause_ends_by_itself(c, lab):
-    run("lab", "pause", 2, "--for", "1s", "--data-dir", c.data)
+    minikafka("lab pause", 2, "--for", "1s", "--data-dir", c.data)
     lab.until("it runs again", lambda t: t["nodes"]["2"]["state"] == "running")
     assert b'"state":"paused"' in lab.open("GET", "/v1/recording").read()
 
@@ -191,25 +184,25 @@ def test_a_separate_server_watches_nodes_and_changes_nothing(c, lab):
     with process("ui", "--listen", "127.0.0.1:0", *nodes, stdout=subprocess.PIPE) as server:
         url = server.stdout.readline().split()[-1]
         Lab(url).until("healthy", lambda t: t["meta"]["health"]["status"] == "healthy")
-        assert "up --lab" in run("lab", "kill", 1, "--ui", url, code=1)
+        assert "up --lab" in minikafka("lab kill", 1, "--ui", url, code=1).stderr
 
 
 def test_detach_and_down_with_a_paused_node_and_the_ui_port_taken(tmp_path):
     base, data = free_base(), ["--data-dir", tmp_path]
     up = ["up", "--detach", "--lab", "--json", "--combined", "--brokers", 1, "--base-port", base, *data]
-    assert "no cluster" in run("down", *data, code=3)
+    assert "no cluster" in minikafka("down", *data, code=3).stderr
     with socket.create_server(("127.0.0.1", base + 350)):
-        ready = json.loads(run(*up).splitlines()[-1])
+        ready = json.loads(minikafka(*up).stdout.splitlines()[-1])
     try:
-        run("health", "--at", ready["processes"][0]["http"])
-        assert "in use" in run(*up, code=1)
-        run("lab", "pause", 1, *data)
+        minikafka("health", "--at", ready["processes"][0]["http"])
+        assert "in use" in minikafka(*up, code=1).stderr
+        minikafka("lab pause", 1, *data)
     finally:
-        run("down", *data)
+        minikafka("down", *data)
     assert not os.path.exists(f"/proc/{ready['processes'][0]['pid']}")
     assert (tmp_path / "node-1" / ".kafka_cleanshutdown").exists()
-    assert "not running" in run("down", *data)
-    assert "no cluster is running" in run("lab", "status", *data, code=4)
+    assert "not running" in minikafka("down", *data).stdout
+    assert "no cluster is running" in minikafka("lab status", *data, code=4).stderr
     assert '"stopped"' in (tmp_path / "config" / "up.log").read_text()
     # The id that a supervisor in another pid namespace wrote may belong to an unrelated process here.
     with (
@@ -218,7 +211,7 @@ def test_detach_and_down_with_a_paused_node_and_the_ui_port_taken(tmp_path):
     ):
         fcntl.flock(lock, fcntl.LOCK_EX)
         print(other.pid, file=lock, flush=True)
-        assert "another user, container" in run("down", *data, code=1)
+        assert "another user, container" in minikafka("down", *data, code=1).stderr
         assert other.poll() is None
 
 
@@ -239,7 +232,7 @@ def test_a_container_outlives_only_the_exits_that_the_lab_causes(tmp_path):
     ):
         lab = Lab(server.stdout.readline().split()[-1])
         lab.until("the node runs", lambda t: t["nodes"]["1"]["state"] == "running")
-        assert "faults.enable" in run("lab", "cut", 1, "--ui", lab.url, code=1)
+        assert "faults.enable" in minikafka("lab cut", 1, "--ui", lab.url, code=1).stderr
         for action, state in [("restart", "running"), ("pause", "paused"), ("kill", "exited")]:
             lab.act(action, 1)
             lab.until(state, lambda t, state=state: t["nodes"]["1"]["state"] == state)
@@ -265,11 +258,11 @@ def test_a_broker_is_cut_from_one_controller(combined: bool) -> None:
             return [node["id"] for node in tables["nodes"].values() if node["fenced"]]
 
         other_end = f"controller-{active}" if combined else active
-        record = json.loads(run("lab", "cut", broker, "--from", other_end, "--ui", lab.url, "-o", "json"))
+        record = minikafka("lab cut", broker, "--from", other_end, "--ui", lab.url, "-o", "json").json()
         assert record["controller"] == active
         assert "fenced" in [it["kind"] for it in record["predictions"]]
         lab.until("only that broker is fenced", lambda t: fenced(t) == [broker])
-        assert f"heartbeats (controller-{active})" in run("lab", "status", "--ui", lab.url)
+        assert f"heartbeats (controller-{active})" in minikafka("lab status", "--ui", lab.url).stdout
         # The broker finds the next active controller while the cut lasts.
         lab.act("stop", active)
         tables = lab.until("the broker is back", lambda t: broker not in fenced(t))
@@ -278,7 +271,7 @@ def test_a_broker_is_cut_from_one_controller(combined: bool) -> None:
 
 def test_nodes_have_the_names_of_composes_services(c, lab):
     def acted_on(*words):
-        return run("lab", *words, "--data-dir", c.data).splitlines()[0]
+        return minikafka("lab", *words, "--data-dir", c.data).stdout.splitlines()[0]
 
     for name in ["kafka2", "kafka-2", "broker-2", "node2"]:
         assert acted_on("heal", name) == "heal: node 2"
@@ -287,7 +280,7 @@ def test_nodes_have_the_names_of_composes_services(c, lab):
 
     assert acted_on("cut", "kafka3", "--from", "controller1") == "cut: node 3"
     assert {it["peer"] for it in c.brokers[3].get("/v1/faults")["faults"]} == {"controller-101"}
-    assert "to broker 2" in run("lab", "fail", "--broker=kafka2", "--hold", "--data-dir", c.data)
+    assert "to broker 2" in minikafka("lab fail", "--broker=kafka2", "--hold", "--data-dir", c.data).stdout
     assert acted_on("disk", "kafka1", "--capacity=1000000000").endswith("of 1000000000 bytes are used")
     assert acted_on("disk", c.brokers[1].data).endswith("of 1000000000 bytes are used")
 
@@ -297,4 +290,4 @@ def test_nodes_have_the_names_of_composes_services(c, lab):
         (["kill", "kafka"], 2, "such as 2, kafka2"),
         (["fail", "--hold", "--broker=controller1"], 2, "not a controller"),
     ]:
-        assert problem in run("lab", *words, "--data-dir", c.data, code=code)
+        assert problem in minikafka("lab", *words, "--data-dir", c.data, code=code).stderr

@@ -9,6 +9,7 @@ import clients
 import pytest
 from cluster import BINARY, Cluster, eventually
 from lab_client import TIMERS, Lab
+from runner import minikafka
 
 PATIENT = TIMERS | {"broker.session.timeout.ms": 9000, "replica.lag.time.max.ms": 120_000}
 
@@ -20,8 +21,7 @@ def cluster():
 
 
 def lab(cluster, words):
-    command = [BINARY, "lab", "--ui", Lab.of(cluster).url, *words.split()]
-    return subprocess.run(command, check=False, capture_output=True, text=True, timeout=60)
+    return minikafka("lab --ui", Lab.of(cluster).url, *words.split(), code=None)
 
 
 def slow(cluster, words):
@@ -58,8 +58,7 @@ def test_explain_describes_the_link_and_how_to_heal_it(cluster, topic):
     slow(cluster, "3 --rate 100kB --delay 500ms")
 
     def explain():
-        command = [BINARY, "explain", topic, "-b", cluster.bootstrap]
-        return subprocess.run(command, check=False, capture_output=True, text=True, timeout=60).stdout
+        return minikafka("explain", topic, bootstrap=cluster.bootstrap, code=None).stdout
 
     text = explain()
     assert "injected replication fault with a delay of 500 ms and a limit of 100000 B/s for another" in text
@@ -72,8 +71,7 @@ def test_explain_describes_the_link_and_how_to_heal_it(cluster, topic):
 def test_explain_tells_a_slow_link_from_a_cut_one(cluster, topic, link):
     def waiting():
         clients.produce_all(cluster.bootstrap, topic, [b"x" * 100_000], acks="1")
-        command = [BINARY, "explain", topic, "-p", "0", "-b", cluster.bootstrap]
-        output = subprocess.run(command, check=False, capture_output=True, text=True).stdout
+        output = minikafka(f"explain {topic} -p 0", bootstrap=cluster.bootstrap, code=None).stdout
         assert "has a slow link to the leader" in output and "so far for one fetch" in output, output
         return True
 
@@ -137,11 +135,9 @@ def test_stopping_the_cluster_during_the_long_link_scenario_restores_the_threads
         Lab.of(cluster).call("POST", "/v1/lab/scenarios/long-link", {})
         eventually("the threads are raised", lambda: has_own_threads(cluster), 90)
         data = cluster.brokers[1].data.parent
-        subprocess.run([BINARY, "down", "--data-dir", data], check=True, timeout=120)
-        dump = [BINARY, "log", "dump", "--records", data / "controller-101"]
-        changes = re.findall(
-            r'"num.replica.fetchers","value":([^}]*)', subprocess.check_output(dump, text=True)
-        )
+        minikafka("down --data-dir", data)
+        dump = minikafka("log dump --records", data / "controller-101").stdout
+        changes = re.findall(r'"num.replica.fetchers","value":([^}]*)', dump)
         assert '"2"' in changes and changes[-1] == "null", changes
 
 

@@ -13,6 +13,7 @@ import pytest
 from cluster import BINARY, ROOT, eventually, probe
 from crashes import await_exit, node_process
 from namespaces import in_namespaces
+from runner import minikafka
 
 UI = "http://127.0.0.1:9442"
 KEY = "a-fixed_key-0123456789"
@@ -44,10 +45,6 @@ def containers(tmp_path):
         yield running
 
 
-def minikafka(words):
-    return subprocess.run([BINARY, *words.split()], capture_output=True, text=True, check=False).stdout
-
-
 def call(path, body=None, method=None, **headers):
     data = None if body is None else json.dumps(body).encode()
     try:
@@ -68,13 +65,13 @@ def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, co
     )
     containers.wait_for("a", 'to create topic "wide"')
 
-    assert minikafka("topic list") == "orders\nusers\n"
-    assert "cleanup.policy=compact" in minikafka("topic describe users")
+    assert minikafka("topic list", code=None).stdout == "orders\nusers\n"
+    assert "cleanup.policy=compact" in minikafka("topic describe users", code=None).stdout
     log = containers.log("a")
     assert re.findall(r'Cannot create topic "(.*?)"', log) == ["typo:x", "bad name"]
     assert "unknown key" not in log
     # The entry point sets minikafka.initial.brokers.wait.ms=0.
-    minikafka("consume orders --group g --exit-eof")
+    minikafka("consume orders --group g --exit-eof", code=None)
     containers.wait_for("a", "Creating __consumer_offsets")
     assert "for more brokers" not in containers.log("a")
 
@@ -88,8 +85,8 @@ def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, co
 def test_early_clients_find_the_topics_as_listed(request, containers):
     topics = [f"t{number}:3:1" for number in range(20)]
     containers.start("a", CREATE_TOPICS=",".join([*topics, "wide:3:2:compact", "typo:1:1:compakt"]))
-    assert minikafka("health --wait 60s") == "ready\n"
-    assert len(minikafka("topic list").split()) == len(topics)
+    assert minikafka("health --wait 60s", code=None).stdout == "ready\n"
+    assert len(minikafka("topic list", code=None).stdout.split()) == len(topics)
 
     # The first still waits for a second broker, and the entry of the other was refused.
     connection = probe.Conn(("127.0.0.1", 9092), 20)
@@ -97,8 +94,10 @@ def test_early_clients_find_the_topics_as_listed(request, containers):
         connection.call("Metadata", 12, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": True})
     connection.s.close()
     containers.wait_for("a", "exists as wide:3:1")
-    assert "cleanup.policy=compact" in minikafka("topic describe wide")
-    eventually("it is created with the defaults", lambda: "typo" in minikafka("topic list"), 30)
+    assert "cleanup.policy=compact" in minikafka("topic describe wide", code=None).stdout
+    eventually(
+        "it is created with the defaults", lambda: "typo" in minikafka("topic list", code=None).stdout, 30
+    )
 
 
 @in_namespaces()
@@ -106,7 +105,7 @@ def test_health_checks_the_node_whatever_cluster_the_variables_name(request, con
     containers.start("a")
     monkeypatch.setenv("MINIKAFKA_UI", UI)
     monkeypatch.setenv("MINIKAFKA_BOOTSTRAP", "127.0.0.1:29092")
-    assert minikafka("health --wait 30s") == "ready\n"
+    assert minikafka("health --wait 30s", code=None).stdout == "ready\n"
 
 
 @in_namespaces()
@@ -144,7 +143,10 @@ def test_without_a_fixed_key_the_web_ui_is_read_only(request, containers, monkey
 
     status, body = call("/v1/topics", {"name": "t"}, **key)
     assert status == 403 and "MINIKAFKA_UI_KEY" in body and "--lab" not in body
-    assert minikafka("ui") == f"web UI: {UI}/#key={key['Authorization'].removeprefix('Bearer ')}\n"
+    assert (
+        minikafka("ui", code=None).stdout
+        == f"web UI: {UI}/#key={key['Authorization'].removeprefix('Bearer ')}\n"
+    )
 
 
 @in_namespaces()
@@ -153,8 +155,8 @@ def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch
     monkeypatch.setenv("MINIKAFKA_UI_KEY", KEY)
     entry_point = containers.start("a", KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE="true")
     containers.wait_for("a", "web UI:")
-    assert minikafka("health --wait 60s") == "ready\n"
-    assert minikafka("ui") == f"web UI: {UI}/#key={KEY}\n"
+    assert minikafka("health --wait 60s", code=None).stdout == "ready\n"
+    assert minikafka("ui", code=None).stdout == f"web UI: {UI}/#key={KEY}\n"
     [warning] = re.findall("warning: the web UI on .*", containers.log("a"))
     assert "records and changes need its key" in warning and "authentication" not in warning
     key = {"Authorization": f"Bearer {KEY}"}
@@ -168,9 +170,9 @@ def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch
     edit("POST", "/v1/topics", {"name": "t"})
     edit("PATCH", "/v1/topic?name=t", {"partitions": 2})
     edit("POST", "/v1/topic/records?name=t", {"value": "aGVsbG8=", "partition": 0})
-    assert minikafka("consume t --group g --from beginning --exit-eof") == "hello\n"
+    assert minikafka("consume t --group g --from beginning --exit-eof", code=None).stdout == "hello\n"
     edit("POST", "/v1/group/offsets?name=g", {"apply": {"topic": "t", "offsets": [[0, 0]]}})
-    assert minikafka("consume t --group g --exit-eof") == "hello\n"
+    assert minikafka("consume t --group g --exit-eof", code=None).stdout == "hello\n"
     for path in ("/v1/group?name=g", "/v1/topic/records?name=t", "/v1/topic?name=t"):
         edit("DELETE", path, {})
 
@@ -185,7 +187,9 @@ def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch
     children = Path(f"/proc/{entry_point.pid}/task/{entry_point.pid}/children").read_text().split()
     arguments = [Path(f"/proc/{pid}/cmdline").read_text() for pid in children]
     assert len(arguments) == 2
-    assert KEY not in "".join([*arguments, containers.log("a"), minikafka("container --print")])
+    assert KEY not in "".join(
+        [*arguments, containers.log("a"), minikafka("container --print", code=None).stdout]
+    )
 
 
 def test_a_short_key_is_refused(containers):
@@ -220,8 +224,8 @@ def test_an_error_names_the_mounted_file_or_the_derived_line(request, tmp_path):
 @in_namespaces()
 def test_a_space_separates_topics(request, containers):
     containers.start("a", CREATE_TOPICS="a:1:1  b:2:1:compact c:1:1", CREATE_TOPICS_SEPARATOR=" ")
-    assert minikafka("health --wait 60s") == "ready\n"
-    assert minikafka("topic list") == "a\nb\nc\n"
+    assert minikafka("health --wait 60s", code=None).stdout == "ready\n"
+    assert minikafka("topic list", code=None).stdout == "a\nb\nc\n"
 
 
 def key_of(containers, name):
@@ -293,4 +297,4 @@ def test_the_printed_lines_turn_zookeeper_brokers_into_one_cluster(request, cont
     for number in (1, 2):
         containers.start(f"kafka{number}", **broker(number) | for_brokers)
     assert_the_ui_shows_and_guards(containers, "kafka1", nodes=3)
-    assert "1 partition with 2 replicas" in minikafka("topic create other")
+    assert "1 partition with 2 replicas" in minikafka("topic create other", code=None).stdout

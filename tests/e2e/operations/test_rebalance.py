@@ -13,6 +13,7 @@ from clients import BROKER, TOPIC, ask, configure, produce_all, read_all, reassi
 from cluster import BINARY, HTTP_ACCESS, Cluster, eventually
 from config_support import restart, small_cluster
 from maintenance import stock_clients
+from runner import minikafka
 
 NOT_FOUND = 3
 REFUSED = 6
@@ -37,10 +38,9 @@ def command(c: Cluster, line: str) -> list[str]:
 
 
 def run(c: Cluster, line: str, code: int = 0) -> str:
-    ran = subprocess.run(command(c, line), capture_output=True, text=True, timeout=120, check=False)
-    assert ran.returncode == code, ran
+    ran = minikafka(line, bootstrap=c.bootstrap, code=code)
     barrier.await_metadata(c)
-    return ran.stdout if "-o json" in line else ran.stdout + ran.stderr
+    return ran.stdout if "-o json" in line else ran.output
 
 
 def copied(c: Cluster, line: str) -> Any:

@@ -1,15 +1,15 @@
 """`minikafka wait safe-to-stop` and `/health/safe-to-stop`. The rules have table tests in core/watch."""
 
 import json
-import subprocess
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from typing import Any
 
 import pytest
 from clients import produce_all
-from cluster import BINARY, Cluster, Node, eventually
+from cluster import Cluster, Node, eventually
 from previous_release import LEVEL_0
+from runner import Result, minikafka
 
 # A killed or lagging broker stays in the ISR for the whole test.
 TIMERS = {
@@ -22,11 +22,8 @@ FAULTS = {"minikafka.lab.faults.enable": "true"}
 USAGE, TIMED_OUT, REFUSED = 2, 5, 6
 
 
-def wait(c: Cluster, *words: object, code: int = 0) -> subprocess.CompletedProcess[str]:
-    command = [str(it) for it in (BINARY, "wait", "safe-to-stop", "-b", c.bootstrap, *words)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
-    assert done.returncode == code, done
-    return done
+def wait(c: Cluster, *words: object, code: int = 0) -> Result:
+    return minikafka("wait safe-to-stop", *words, bootstrap=c.bootstrap, code=code)
 
 
 def route(node: Node, query: str = "") -> tuple[int, Any]:

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 from cluster import BINARY, ROOT
+from runner import minikafka
 
 UNIT = (ROOT / "packaging/systemd/minikafka.service").read_text()
 
@@ -26,6 +27,6 @@ def test_an_invalid_configuration_is_not_restarted(tmp_path):
     config = tmp_path / "server.properties"
     config.write_text("process.roles=broker,controller\nnode.id=one\n")
     _, *words, _ = setting("ExecStart").split()
-    done = subprocess.run([BINARY, *words, config], capture_output=True, text=True, timeout=60, check=False)
+    done = minikafka(*words, config, code=None)
     assert "node.id" in done.stderr
     assert done.returncode == int(setting("RestartPreventExitStatus"))

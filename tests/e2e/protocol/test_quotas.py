@@ -1,18 +1,17 @@
 """Client quotas. The probe's `quotas.*` cases compare the admin APIs and the throttled responses with Kafka's."""
 
 import contextlib
-import json
 import socket
-import subprocess
 import time
 
 import acl_cases
 import clients
 import pytest
-from cluster import BINARY, eventually, probe
+from cluster import eventually, probe
 from config_support import covers, restart, small_cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from metrics import Metrics
+from runner import minikafka
 from standalone import Standalone
 
 PRODUCE, FETCH = "producer_byte_rate", "consumer_byte_rate"
@@ -92,11 +91,6 @@ def create(node, name, partitions, client):
     return response["Topics"][0]["ErrorCode"], response["ThrottleTimeMs"] / 1000
 
 
-def run(node, *args, **options):
-    command = [BINARY, *args, "--bootstrap-server", node.kafka]
-    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, **options)
-
-
 def test_the_most_specific_quota_of_an_authenticated_user_applies(tmp_path):
     with Standalone(tmp_path) as nodes:
         node = nodes.add("node", acl_cases.config(nodes.base) | {"authorizer.class.name": None})
@@ -153,7 +147,7 @@ def test_an_open_connection_follows_changes(broker, topic):
 
 def test_a_muted_connection_is_released_when_its_client_leaves(broker, topic):
     def connections():
-        listed = json.loads(run(broker, "clients", "-o", "json").stdout)["clients"]
+        listed = minikafka("clients -o json", bootstrap=broker.kafka, code=None).json()["clients"]
         return sum(it["connections"] for it in listed if it["client_id"] == topic)
 
     limit(broker, topic, {PRODUCE: 1})
@@ -331,21 +325,29 @@ def test_a_throttled_client_is_listed_explained_and_counted(broker, topic):
     assert Metrics(broker)("minikafka_quota_throttle_seconds_total", quota=PRODUCE) > 90
 
     cause = f'exceeds {PRODUCE}=1000 of client-id "bill\\u{{1b}}[2Jing"'
-    explained = json.loads(run(broker, "explain", topic, "-o", "json").stdout)
+    explained = minikafka("explain", topic, "-o", "json", bootstrap=broker.kafka, code=None).json()
     assert explained["cause"] == "client_throttled" and cause in explained["text"]
-    listed = run(broker, "clients").stdout
+    listed = minikafka("clients", bootstrap=broker.kafka, code=None).stdout
     assert cause in listed and "\x1b" not in listed
     broker.cluster.create(f"{topic}-other", [[1]])
-    assert json.loads(run(broker, "explain", f"{topic}-other", "-o", "json").stdout)["cause"] == "nothing"
+    assert (
+        minikafka("explain", f"{topic}-other", "-o", "json", bootstrap=broker.kafka, code=None).json()[
+            "cause"
+        ]
+        == "nothing"
+    )
 
     limit(broker, name, {PRODUCE: None})
     assert throttle_seconds(connection, topic, 1, name) == 0
-    assert json.loads(run(broker, "explain", topic, "-o", "json").stdout)["cause"] == "nothing"
+    assert (
+        minikafka("explain", topic, "-o", "json", bootstrap=broker.kafka, code=None).json()["cause"]
+        == "nothing"
+    )
 
 
 def test_a_throttled_consumer_is_explained_for_its_topic_and_group(broker, topic):
     def explain(*args):
-        return json.loads(run(broker, "explain", *args, "-o", "json").stdout)
+        return minikafka("explain", *args, "-o", "json", bootstrap=broker.kafka, code=None).json()
 
     limit(broker, topic, {FETCH: 1000})
     connect(broker).call("Produce", 12, write(topic, 100_000))
@@ -364,7 +366,11 @@ def test_a_throttled_consumer_is_explained_for_its_topic_and_group(broker, topic
 def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, broker, topic):
     limit(broker, topic, {MUTATION: 0.01})
     connect(broker).call("Metadata", 12, {"Topics": [{"Name": f"{topic}-auto"}]}, client=topic)
-    eventually("the first topic", lambda: f"{topic}-auto" in run(broker, "topic", "list").stdout, 20)
+    eventually(
+        "the first topic",
+        lambda: f"{topic}-auto" in minikafka("topic list", bootstrap=broker.kafka, code=None).stdout,
+        20,
+    )
     code, seconds = create(cluster.brokers[2], f"{topic}-second", 1, topic)
     assert code == QUOTA_EXCEEDED and 0 < seconds <= 100 - 11
     assert create(cluster.brokers[2], f"{topic}-second", 1, "another") == (0, 0)
@@ -373,7 +379,14 @@ def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, b
 def test_a_command_above_the_mutation_quota_names_the_quota(broker, topic):
     limit(broker, topic, {MUTATION: 0.001})
     assert create(broker, f"{topic}-first", 1, topic)[0] == 0
-    done = run(broker, "topic", "create", f"{topic}-second", "--timeout=2s", f"-Xclient.id={topic}")
+    done = minikafka(
+        "topic create",
+        f"{topic}-second",
+        "--timeout=2s",
+        f"-Xclient.id={topic}",
+        bootstrap=broker.kafka,
+        code=None,
+    )
     assert done.returncode != 0 and "used up its controller_mutation_rate" in done.stderr, done.stderr
 
 
@@ -411,7 +424,14 @@ def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, 
         "max.in.flight.requests.per.connection=1",
     ]
     started = time.monotonic()
-    done = run(broker, "produce", topic, *(f"-X{it}" for it in settings), input=("v" * 25_000 + "\n") * 2)
+    done = minikafka(
+        "produce",
+        topic,
+        *(f"-X{it}" for it in settings),
+        bootstrap=broker.kafka,
+        stdin=("v" * 25_000 + "\n") * 2,
+        code=None,
+    )
     assert done.returncode == 0, done.stderr
     assert time.monotonic() - started >= 1.5
     assert len(clients.read_all(broker.kafka, topic)) == 2
@@ -428,7 +448,9 @@ def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, 
     ],
 )
 def test_the_tool_reports_invalid_changes(cluster, args, message):
-    done = run(cluster.brokers[1], "kafka-configs.sh", "--alter", *args.split())
+    done = minikafka(
+        "kafka-configs.sh", "--alter", *args.split(), bootstrap=cluster.brokers[1].kafka, code=None
+    )
     assert done.returncode == 1 and message in done.stderr, done.stderr
 
 

@@ -1,15 +1,14 @@
 """Consumers read from the in-sync replica in their rack (KIP-392)."""
 
 import contextlib
-import subprocess
 
 import confluent_kafka
 import kafka_tools
 import pytest
 from clients import ask
-from cluster import BINARY
 from config_support import Log, covers, restart, small_cluster, wait
 from metrics import Metrics
+from runner import minikafka
 
 KEY = "replica.selector.class"
 CONFIG = {KEY: "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
@@ -68,8 +67,8 @@ def console_flags(log):
 
 
 def test_our_consumer(log):
-    command = [BINARY, "kafka-console-consumer.sh", *console_flags(log)]
-    assert (subprocess.check_output(command, timeout=60), serving(log)) == (b"first\n", [2])
+    output = minikafka("kafka-console-consumer.sh", *console_flags(log)).stdout
+    assert (output, serving(log)) == ("first\n", [2])
 
 
 @pytest.mark.slow

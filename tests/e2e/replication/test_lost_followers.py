@@ -4,25 +4,19 @@ test_matrix.py has the errors of stock clients, and the other ways to lose a bro
 """
 
 import contextlib
-import json
-import subprocess
 import textwrap
 import time
 
 import clients
 import pytest
-from cluster import BINARY, LAB, Cluster, eventually
+from cluster import LAB, Cluster, eventually
 from config_support import wait
+from runner import minikafka
 
 REQUEST_TIMED_OUT = 7
 NOT_ENOUGH_REPLICAS = 19
 NOT_CONTROLLER = 41
 TOPIC = "demo"
-
-
-def run(c, words, stdin=""):
-    command = [BINARY, *words.split(), "--bootstrap-server", c.bootstrap]
-    return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=90, check=False)
 
 
 def write(c, value, acks=-1, timeout=300):
@@ -33,7 +27,12 @@ def write(c, value, acks=-1, timeout=300):
 
 def failed_command(c):
     """The error of `minikafka produce`, which fits three lines."""
-    text = run(c, f"produce {TOPIC} -p 0 -X retries=0 -X request.timeout.ms=2000", "command\n").stderr
+    text = minikafka(
+        f"produce {TOPIC} -p 0 -X retries=0 -X request.timeout.ms=2000",
+        bootstrap=c.bootstrap,
+        stdin="command\n",
+        code=None,
+    ).stderr
     count, *lines = text.splitlines()
     assert count == "0 records delivered, 1 not", text
     assert sum(len(textwrap.wrap(line, 120)) for line in lines) <= 3, text
@@ -63,7 +62,7 @@ def assert_writes_wait_for_the_dead(c):
     timeout = events(c, [c.brokers[1]], "timeout")[0]
     assert (timeout["reason"], timeout["needed"]) == ("members_lack_it", 2)
     assert [it["broker"] for it in timeout["lacking"]] == [2, 3]
-    unhealthy = run(c, "health")
+    unhealthy = minikafka("health", bootstrap=c.bootstrap, code=None)
     assert unhealthy.returncode == 10 and "not ready" in unhealthy.stderr
     return text
 
@@ -87,8 +86,13 @@ def test_with_a_quorum_writes_time_out_and_are_then_rejected():
             assert (found["outcome"], found["code"], found["error"]) == ("refused", 19, "NOT_ENOUGH_REPLICAS")
             assert "needs 2" in found["text"] and "broker 3" in found["text"]
         explained(leader, "nothing", acks=1)
-        assert "has 1 in-sync replica" in run(c, f"explain {TOPIC}").stdout
-        assert json.loads(run(c, f"explain {TOPIC} -p 0 -o json").stdout)["cause"] == "isr_too_small"
+        assert (
+            "has 1 in-sync replica" in minikafka(f"explain {TOPIC}", bootstrap=c.bootstrap, code=None).stdout
+        )
+        assert (
+            minikafka(f"explain {TOPIC} -p 0 -o json", bootstrap=c.bootstrap, code=None).json()["cause"]
+            == "isr_too_small"
+        )
 
         refusal = events(c, [leader], "refusal")[0]
         assert (refusal["reason"], refusal["isr"], refusal["needed"]) == ("isr_too_small", [1], 2)
@@ -138,16 +142,8 @@ def test_without_a_quorum_writes_keep_timing_out(flags, tmp_path):
 
         settings = tmp_path / "client.properties"
         settings.write_text("default.api.timeout.ms=2000\nrequest.timeout.ms=1000\n")
-        tool = [
-            BINARY,
-            "kafka-metadata-quorum.sh",
-            "--bootstrap-server",
-            leader.kafka,
-            "--command-config",
-            settings,
-        ]
-        status = subprocess.run([*tool, "describe", "--status"], capture_output=True, text=True, check=False)
-        assert "TimeoutException" in status.stdout + status.stderr
+        tool = f"kafka-metadata-quorum.sh --bootstrap-server {leader.kafka} --command-config"
+        assert "TimeoutException" in minikafka(tool, settings, "describe", "--status", code=None).output
 
         c.heal()
         # The leader's pending shrink may commit only now.

@@ -12,6 +12,7 @@ import pytest
 from clients import BROKER, TOPIC, ask, produce_all, read_all
 from cluster import BINARY, eventually
 from config_support import Log, small_cluster
+from runner import minikafka
 
 TOOL = "kafka-reassign-partitions.sh"
 BACKLOG = [bytes(10_000)] * 200
@@ -33,12 +34,6 @@ def log(c):
 
 def command(c, line):
     return [BINARY, *line.split(), "--bootstrap-server", c.bootstrap]
-
-
-def run(c, line, code=0):
-    ran = subprocess.run(command(c, line), capture_output=True, text=True, timeout=60, check=False)
-    assert ran.returncode == code, ran
-    return ran.stdout + ran.stderr
 
 
 def plan(log, replicas, **fields):
@@ -68,13 +63,15 @@ def assert_settled(log, replicas):
 
 
 def test_reassign_shows_progress_and_removes_its_throttle(c, log):
-    printed = run(c, f"partition reassign {log.name} -p 0 --replicas 3,2 --throttle 700000")
+    printed = minikafka(
+        f"partition reassign {log.name} -p 0 --replicas 3,2 --throttle 700000", bootstrap=c.bootstrap
+    ).output
     percents = [int(it) for it in re.findall(rf"{log.name}-0 to 3,2: (\d+)% \(\S+ of 2.0 MB\)", printed)]
     assert percents == sorted(percents) and any(0 < it < 100 for it in percents), printed
     assert printed.endswith("Reassigned 1 partition(s).\n")
     assert_settled(log, [3, 2])
     assert [value for _, value in read_all(c.bootstrap, log.name, count=len(BACKLOG))] == BACKLOG
-    run(c, f"partition reassign --file {plan(log, [1])} --no-wait")
+    minikafka(f"partition reassign --file {plan(log, [1])} --no-wait", bootstrap=c.bootstrap)
     assert_settled(log, [1])
 
 
@@ -83,9 +80,12 @@ def test_a_cancelled_move_fails_the_waiting_command(c, log):
     with subprocess.Popen(command(c, line), stdout=subprocess.PIPE) as waiting:
         try:
             assert json.loads(waiting.stdout.readline())["reassignments"][0]["replicas"] == [3]
-            assert run(c, "partition reassignments").startswith(f"{log.name}-0 to 3: ")
+            assert minikafka("partition reassignments", bootstrap=c.bootstrap).output.startswith(
+                f"{log.name}-0 to 3: "
+            )
             assert (
-                run(c, f"partition reassign --topic {log.name} --cancel") == "Cancelled 1 reassignment(s).\n"
+                minikafka(f"partition reassign --topic {log.name} --cancel", bootstrap=c.bootstrap).output
+                == "Cancelled 1 reassignment(s).\n"
             )
             assert waiting.wait(60) == 1
         finally:
@@ -102,24 +102,38 @@ def test_invalid_moves_change_nothing(c, log):
         (f"--file {plan(log, [])}", 2, "cannot be empty"),
         (f"--file {__file__}", 2, "line 1"),
     ]:
-        assert message in run(c, f"partition reassign {flags} --throttle 5", code)
+        assert (
+            message
+            in minikafka(f"partition reassign {flags} --throttle 5", bootstrap=c.bootstrap, code=code).output
+        )
     execute = f"{TOOL} --execute --reassignment-json-file"
-    assert "factor is changed" in run(
-        c, f"{execute} {plan(log, [3])} --disallow-replication-factor-change", 1
+    assert (
+        "factor is changed"
+        in minikafka(
+            f"{execute} {plan(log, [3])} --disallow-replication-factor-change", bootstrap=c.bootstrap, code=1
+        ).output
     )
-    assert "log directories" in run(c, f"{execute} {plan(log, [3], log_dirs=['/elsewhere'])}", 1)
+    assert (
+        "log directories"
+        in minikafka(
+            f"{execute} {plan(log, [3], log_dirs=['/elsewhere'])}", bootstrap=c.bootstrap, code=1
+        ).output
+    )
     assert_settled(log, [1, 2])
 
 
 def test_the_tool_lists_rethrottles_and_cancels_a_move(c, log):
     tool = f"{TOOL} --reassignment-json-file {plan(log, [3, 2])}"
-    run(c, f"{tool} --execute --throttle 1")
-    assert f"{log.name}-0: replicas: 3,2,1. adding: 3. removing: 1." in run(c, f"{TOOL} --list")
-    assert "--additional" in run(c, f"{tool} --execute --throttle 2", 1)
-    run(c, f"{tool} --execute --throttle 2 --additional")
-    assert "still in progress" in run(c, f"{tool} --verify")
+    minikafka(f"{tool} --execute --throttle 1", bootstrap=c.bootstrap)
+    assert (
+        f"{log.name}-0: replicas: 3,2,1. adding: 3. removing: 1."
+        in minikafka(f"{TOOL} --list", bootstrap=c.bootstrap).output
+    )
+    assert "--additional" in minikafka(f"{tool} --execute --throttle 2", bootstrap=c.bootstrap, code=1).output
+    minikafka(f"{tool} --execute --throttle 2 --additional", bootstrap=c.bootstrap)
+    assert "still in progress" in minikafka(f"{tool} --verify", bootstrap=c.bootstrap).output
     eventually("the new throttle", lambda: throttles(log) == ["2", "0:3", "2", "0:2,0:1"], 20)
-    assert "Successfully cancelled" in run(c, f"{tool} --cancel")
+    assert "Successfully cancelled" in minikafka(f"{tool} --cancel", bootstrap=c.bootstrap).output
     assert_settled(log, [2, 1])
 
 

@@ -13,8 +13,8 @@ from cluster import BINARY, Cluster, eventually
 from config_support import Log, covers, wait
 from confluent_kafka import Producer
 from group_support import Group, configs
-from maintenance import run
 from metrics import Metrics
+from runner import minikafka
 
 KEY = "minikafka.replica.straggler.ms"
 # A healthy follower must not count as a straggler on a busy machine.
@@ -78,8 +78,7 @@ def test_explain_the_events_and_the_metrics_name_the_straggler(c):
         # This renews a hold that has ended.
         log.append(acks=-1)
         left = Metrics(log.broker)("minikafka_straggler_hold_remaining_seconds", topic=log.name, follower="3")
-        command = [BINARY, "explain", log.name, "--at", log.broker.http]
-        text = " ".join(subprocess.run(command, capture_output=True, text=True, check=False).stdout.split())
+        text = " ".join(minikafka("explain", log.name, "--at", log.broker.http, code=None).stdout.split())
         return left and all(it in text for it in ("appends slowly", "as a straggler", "may return in"))
 
     eventually("the hold is reported", is_reported, 60)
@@ -128,7 +127,7 @@ def test_explain_finds_the_partition_with_the_straggler(c):
     inject(c.brokers[3], "fetching", "stop")
     for _ in range(10):
         assert Raw(c.brokers[1]).produce("t", b"x", partition=1, timeout=20_000)[0] == 0
-    wait("it names the key", lambda: KEY in run(c, "explain", "t").stdout)
+    wait("it names the key", lambda: KEY in minikafka("explain t", bootstrap=c.bootstrap, code=None).stdout)
 
 
 def with_distant_follower(c):
@@ -143,10 +142,13 @@ def with_distant_follower(c):
 def test_only_a_safe_to_stop_that_waits_ends_a_hold(c):
     log, writer = with_distant_follower(c)
     for words in (["safe-to-stop", "2", "--timeout=0s"], ["healthy", "--timeout=2s"]):
-        wait("the verdict names the key", lambda it=words: KEY in run(c, "wait", *it).stderr)
+        wait(
+            "the verdict names the key",
+            lambda it=words: KEY in minikafka("wait", *it, bootstrap=c.bootstrap, code=None).stderr,
+        )
     assert "planned_stop" not in [it["reason"] for it in events(log, "straggler_released")]
 
-    assert run(c, "wait", "safe-to-stop", "2", "--lease").returncode == 0
+    minikafka("wait safe-to-stop 2", "--lease", bootstrap=c.bootstrap)
     log.append(acks=-1)
     assert log.state()["isr"] == [1, 2, 3]
     eventually("the rule applies again", lambda: log.state()["isr"] == [1, 2], 60)
@@ -178,11 +180,17 @@ def test_a_straggler_that_cannot_catch_up_is_not_safe_and_blocks_no_shutdown(c):
     for _ in range(10):
         log.append(acks=-1)
     wait(
-        "the verdict names the key", lambda: KEY in run(c, "wait", "safe-to-stop", "2", "--timeout=2s").stderr
+        "the verdict names the key",
+        lambda: (
+            KEY in minikafka("wait safe-to-stop 2", "--timeout=2s", bootstrap=c.bootstrap, code=None).stderr
+        ),
     )
     c.brokers[2].stop()
     assert "Controlled shutdown request returned successfully" in c.brokers[2].log()
-    wait("so does explain", lambda: KEY in run(c, "explain", log.name).stdout)
+    wait(
+        "so does explain",
+        lambda: KEY in minikafka("explain", log.name, bootstrap=c.bootstrap, code=None).stdout,
+    )
 
 
 @pytest.mark.slow
@@ -207,14 +215,16 @@ def test_a_rolling_restart_with_a_distant_follower_refuses_no_write(layout):
         try:
             wait("broker 3 is held", lambda: c.partition("t")["isr"] == [1, 2])
             for id in (2, 3, 1, 2):
-                verdict = run(c, "wait", "safe-to-stop", str(id), "--timeout=50s")
+                verdict = minikafka(
+                    "wait safe-to-stop", str(id), "--timeout=50s", bootstrap=c.bootstrap, code=None
+                )
                 assert verdict.returncode == 0, verdict.stderr
                 c.brokers[id].stop()
                 c.brokers[id].start()
                 c.brokers[id].ready()
                 if id == 3:
                     move_away()
-            verdict = run(c, "wait", "safe-to-stop", "1", "--timeout=50s")
+            verdict = minikafka("wait safe-to-stop 1", "--timeout=50s", bootstrap=c.bootstrap, code=None)
             assert verdict.returncode == 0, verdict.stderr
         finally:
             is_done.set()

@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-import subprocess
 from urllib.request import urlopen
 
 import acl_cases as cases
@@ -18,6 +17,7 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
+from runner import minikafka
 from standalone import Standalone
 
 KAFKA = json.loads(cases.RECORDED.read_text())
@@ -76,8 +76,7 @@ def write(topic, acks=-1):
 def run(node, *args, user="admin", answer=""):
     file = node.data.with_name(f"{user}.properties")
     file.write_text(cases.client_properties(user))
-    command = [BINARY, *args, "--bootstrap-server", node.kafka, "--command-config", file]
-    return subprocess.run(command, input=answer, capture_output=True, text=True, check=False, timeout=60)
+    return minikafka(*args, "--command-config", file, bootstrap=node.kafka, stdin=answer, code=None)
 
 
 def login(node, user, password="pw", mechanism="PLAIN"):

@@ -19,6 +19,7 @@ from config_support import covers
 from confluent_kafka.admin import AdminClient, ConfigResource
 from crashes import node_process
 from isolation import require
+from runner import FAILURE, minikafka
 from web import expect
 
 CONFIG = {
@@ -95,15 +96,6 @@ UI_ROUTES = {
 PUBLIC = {"/health/live", "/health/ready"}
 
 
-def run(*words, succeeds=True, text="", **env):
-    command = [BINARY, *map(str, words)]
-    done = subprocess.run(
-        command, input=text, capture_output=True, text=True, env=os.environ | env, timeout=90, check=False
-    )
-    assert (done.returncode == 0) == succeeds, done
-    return done.stdout + done.stderr
-
-
 class Secured(Cluster):
     def up(self):
         super().up()
@@ -145,7 +137,7 @@ class Secured(Cluster):
 @pytest.fixture
 def c():
     with Secured("--secure", "--lab", "--brokers=2", "--controllers=1", config=CONFIG, timers=TIMERS) as c:
-        run("topic", "create", "orders", "--replication-factor", 2, *c.admin)
+        minikafka("topic create orders", "--replication-factor", 2, *c.admin)
         yield c
 
 
@@ -274,32 +266,38 @@ def test_a_broker_does_not_join_a_controller_that_it_does_not_list(c, tmp_path):
 
 def test_commands_work_with_credentials_and_fail_without(c):
     at = c.brokers[1].http
-    assert "broker 2" in run("produce", "orders", "--trace", *c.admin, text="hello\n")
-    assert "hello" in run("consume", "orders", "--from", "beginning", "--exit-eof", *c.admin)
-    assert run("health", "--at", at) == "ready\n"
+    assert "broker 2" in minikafka("produce orders", "--trace", *c.admin, stdin="hello\n").output
+    assert "hello" in minikafka("consume orders", "--from", "beginning", "--exit-eof", *c.admin).output
+    assert minikafka("health", "--at", at).output == "ready\n"
     for flags in [c.admin, ["--at", at], ["--at", c.node("controller").http]]:
 
         def reaches_all_nodes(flags=flags):
             report = json.loads(
-                run("explain", "--cluster", "-o", "json", *flags, MINIKAFKA_HTTP_TOKEN=c.token)
+                minikafka(
+                    "explain", "--cluster", "-o", "json", *flags, env={"MINIKAFKA_HTTP_TOKEN": c.token}
+                ).output
             )
             return report["problems"] == []
 
         eventually(f"explain {flags} finds no problem", reaches_all_nodes, 30)
-        run(
-            "wait", "safe-to-stop", 1, "--accept-permanent", *flags, KAFKA_MINIKAFKA_HTTP_TOKEN=c.token + "\n"
+        minikafka(
+            "wait safe-to-stop",
+            1,
+            "--accept-permanent",
+            *flags,
+            env={"KAFKA_MINIKAFKA_HTTP_TOKEN": c.token + "\n"},
         )
-    assert "MINIKAFKA_HTTP_TOKEN" in run("wait", "safe-to-stop", "--at", at, succeeds=False)
-    assert "MINIKAFKA_HTTP_TOKEN" in run("explain", "orders", "--at", at, succeeds=False)
-    assert "key is missing" in run("lab", "status", "--ui", f"http://{c.ui}", succeeds=False)
+    assert "MINIKAFKA_HTTP_TOKEN" in minikafka("wait safe-to-stop", "--at", at, code=FAILURE).output
+    assert "MINIKAFKA_HTTP_TOKEN" in minikafka("explain orders", "--at", at, code=FAILURE).output
+    assert "key is missing" in minikafka("lab status", "--ui", f"http://{c.ui}", code=FAILURE).output
 
 
 def test_the_lab_and_fast_failover_work(c):
     eventually("the controller watches", lambda: "Watching broker 2" in c.node("controller").log(), 30)
     admin = AdminClient(c.librdkafka())
-    run("lab", "kill", 2, "--data-dir", c.data)
+    minikafka("lab kill", 2, "--data-dir", c.data)
     eventually("broker 2 is fenced", lambda: list(admin.list_topics(timeout=30).brokers) == [1], 40)
-    run("lab", "start", 2, "--data-dir", c.data)
+    minikafka("lab start", 2, "--data-dir", c.data)
     c.brokers[2].ready()
 
 
@@ -312,7 +310,7 @@ def test_the_page_shows_the_cluster_only_with_the_key(c):
             page.keyboard.press("Enter")
             expect(page.locator("main")).to_contain_text("rejected" if typed == "0123" else "orders")
         expect(page.locator("#bootstrap")).to_contain_text("Secured")
-        run("produce", "orders", *c.admin, text="for the key's holder\n")
+        minikafka("produce orders", *c.admin, stdin="for the key's holder\n")
         page.goto(f"http://{c.ui}/#/topics/orders")
         expect(page.locator("#records")).to_contain_text("for the key's holder")
         page.keyboard.press("4")
@@ -354,10 +352,12 @@ def test_secrets_appear_in_no_log_event_listing_or_error(c, tmp_path):
     texts = {"DescribeConfigs": str([(it.name, it.value, it.synonyms) for it in entries])}
     # A secured cluster rejects the first key and stores the second.
     for key, succeeds in [("ssl.key.password", False), ("vendor.license", True)]:
-        texts[key] = run("configs", "set", "--broker=1", f"{key}={wrong}", *c.admin, succeeds=succeeds)
+        texts[key] = minikafka(
+            "configs set", "--broker=1", f"{key}={wrong}", *c.admin, code=0 if succeeds else FAILURE
+        ).output
     login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password="
     for jaas in [f'{login}"{wrong}";', f'{login}"{wrong}', f"{login}a {wrong};", wrong]:
-        texts[jaas] = run("topic", "list", *c.admin, f"-Xsasl.jaas.config={jaas}", succeeds=False)
+        texts[jaas] = minikafka("topic list", *c.admin, f"-Xsasl.jaas.config={jaas}", code=FAILURE).output
     for key in [
         "minikafka.http.token",
         "minikafka.http.tokn",
@@ -370,14 +370,16 @@ def test_secrets_appear_in_no_log_event_listing_or_error(c, tmp_path):
         # If the value itself is accepted, the start fails on the ports of the running node.
         for node in [c.node("broker"), c.node("controller")]:
             flags = [f"-X{key}={wrong}", f"-Xlog.dirs={tmp_path / node.role}"]
-            texts[node, key] = run(node.role, "--config", node.config, *flags, succeeds=False)
+            texts[node, key] = minikafka(node.role, "--config", node.config, *flags, code=FAILURE).output
     for succeeds, separator in [(True, "\\\n"), (False, "\n")]:
         mounted = tmp_path / "mounted.properties"
         mounted.write_text(
             "ssl.keystore.key=" + (c.files / "ca.key").read_text().strip().replace("\n", separator)
         )
-        texts[separator] = run("container", "--print", "--config", mounted, succeeds=succeeds)
-    texts["container"] = run("container", "--print", "--config", config)
+        texts[separator] = minikafka(
+            "container", "--print", "--config", mounted, code=0 if succeeds else FAILURE
+        ).output
+    texts["container"] = minikafka("container", "--print", "--config", config).output
     for node in c.nodes:
         texts[node, 401] = request(node.http, "GET", "/v1/state", wrong).text
         for path in ["/v1/config", "/v1/state", "/v1/events", "/metrics", "/v1/explain?topic=orders"]:

@@ -21,6 +21,7 @@ from clients import codec
 from cluster import BINARY, Cluster, eventually
 from config_support import covers, wait
 from oauth_cases import AUDIENCE, ISSUER, PACKAGE, Provider, connect, is_served, log_in, message, module
+from runner import minikafka
 from secured import PASSWORD, Setup, write_properties
 from standalone import Standalone
 
@@ -282,9 +283,8 @@ def test_a_bad_setting_stops_the_broker(s, tmp_path, change, expected):
         "controller.quorum.voters": f"1@127.0.0.1:{s.base + 101}",
     }
     file = write_properties(tmp_path / "server.properties", node | listener(s.provider.http)[1] | change)
-    words = [BINARY, "broker", "--config", file]
-    result = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
-    assert result.returncode in (1, 2) and expected in result.stderr, result.stderr
+    result = minikafka("broker --config", file, cwd=tmp_path, code=(1, 2))
+    assert expected in result.stderr, result.stderr
 
 
 def test_the_client_sends_its_credentials_as_java_and_librdkafka_do(s):
@@ -426,10 +426,9 @@ def test_clients_outlive_their_tokens(up, names):
 
     def run(name):
         admin = ["--command-config", directory / "oauth-client.properties"]
-        subprocess.run([BINARY, "topic", "create", name, *admin], check=True, capture_output=True)
+        minikafka("topic create", name, *admin)
         grant = ["--add", "--allow-principal", f"User:{name}", "--operation", "All", "--topic", name]
-        acls = [BINARY, "kafka-acls", "--bootstrap-server", up.bootstrap, *grant, "--group", name, *admin]
-        subprocess.run(acls, check=True, capture_output=True)
+        minikafka("kafka-acls", *grant, "--group", name, *admin, bootstrap=up.bootstrap)
         style = "client" if name in ("java", "minikafka") else "librdkafka"
         text = (directory / f"oauth-{style}.properties").read_text().split("\n", 1)[1]
         file = up.data.parent / f"{name}.properties"

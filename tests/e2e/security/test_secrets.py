@@ -9,6 +9,7 @@ from clients import ask, configure
 from cluster import BINARY, free_base
 from config_support import covers, wait
 from logins import connect, fails, log_in, refused_start, succeeds
+from runner import minikafka
 from secured import PASSWORD, Setup, jaas
 from standalone import Standalone
 
@@ -95,8 +96,7 @@ def test_a_secret_file_as_editors_save_it(s: Setup) -> None:
 def test_an_empty_client_file_is_named(s: Setup) -> None:
     (s.directory / "empty.properties").write_text("# nothing\n")
     flags = ["-b", f"localhost:{s.port('SASL_PLAINTEXT')}", "--command-config", s / "empty.properties"]
-    words = [str(BINARY), "topic", "list", "--timeout", "2s", *flags]
-    errors = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False).stderr
+    errors = minikafka("topic list --timeout 2s", *flags, code=None).stderr
     assert errors.count("empty.properties has no settings") == 1, errors
 
 
@@ -252,9 +252,9 @@ def test_a_secured_clusters_files_are_private(tmp_path):
                 timeout=90,
                 umask=0o022,
             )
-            subprocess.run([BINARY, "down", "--data-dir", data], check=True, capture_output=True, timeout=90)
+            minikafka("down --data-dir", data)
     finally:
-        subprocess.run([BINARY, "down", "--data-dir", data], check=False, capture_output=True, timeout=90)
+        minikafka("down --data-dir", data, code=None)
     files = [data, *data.rglob("*")]
     assert any(file.suffix == ".log" and file.parent.name == "t1-0" for file in files)
     assert [file for file in files if stat.S_IMODE(os.stat(file).st_mode) & 0o077] == []

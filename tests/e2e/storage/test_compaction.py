@@ -4,16 +4,16 @@ import contextlib
 import os
 import pathlib
 import re
-import subprocess
 
 import confluent_kafka
 import kafka
 import pytest
 from clients import BROKER, TOPIC, ask, configure, read_all
-from cluster import BINARY, eventually
+from cluster import eventually
 from config_support import DAY, HOUR, Log, covers, restart, small_cluster
 from group_support import OFFSETS, Group
 from metrics import Metrics
+from runner import minikafka
 from stored_batches import stored
 
 BACKOFF, BUFFER = "log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size"
@@ -98,7 +98,7 @@ def test_clients_and_the_dump_tool_read_a_compacted_log(c):
     assert log.produce(key=None) == INVALID_RECORD
     settle(log.broker)
     first, _active = sorted(log.directory.glob("0*.log"))
-    dump = subprocess.run([BINARY, "log", "dump", first], capture_output=True, text=True, check=True).stdout
+    dump = minikafka("log dump", first).stdout
     assert "count: 0" in dump
     assert re.search(r"deleteHorizonMs: OptionalLong\[\d+", dump)
     assert metric(log.broker, "removed_records_total") >= len(written) - len(latest)
@@ -112,8 +112,9 @@ def test_consumers_reach_the_end_of_a_log_that_ends_in_an_expired_tombstone(c):
     wait_for(log, [1, 4])
     settle(log.broker)
     assert read_all(c.bootstrap, log.name) == [(1, b"v"), (4, None)]
-    command = [BINARY, "consume", log.name, "--from=beginning", "--exit-eof", "-b", c.bootstrap]
-    assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == b"v\n\n"
+    assert (
+        minikafka(f"consume {log.name} --from=beginning --exit-eof", bootstrap=c.bootstrap).stdout == "v\n\n"
+    )
     partition = kafka.TopicPartition(log.name, 0)
     with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=log.broker.kafka)) as consumer:
         consumer.assign([partition])

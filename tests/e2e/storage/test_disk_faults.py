@@ -1,12 +1,12 @@
 """The injected disk faults act on real nodes as a full disk and a power loss would."""
 
 import contextlib
-import subprocess
 
 import cluster as lab
 import disk_faults
 from clients import Raw, read_all
 from disk_faults import STORAGE_ERROR, write_until_refused
+from runner import minikafka
 from standalone import Standalone
 
 
@@ -37,9 +37,8 @@ def test_a_power_loss_drops_only_unsynced_records():
         c.create("unsynced", [[1]])
         with contextlib.closing(Raw(node)) as raw:
             assert [raw.produce(topic, b"record")[0] for topic in ("synced", "unsynced")] == [0, 0]
-        command = [lab.BINARY, "lab", "disk", node.data, "--power-loss", "all"]
-        refused = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert refused.returncode == 1 and "kill the node first" in refused.stderr
+        refused = minikafka("lab disk", node.data, "--power-loss", "all", code=1)
+        assert "kill the node first" in refused.stderr
         assert disk_faults.power_loss(node) > 0
         node.start()
         node.ready()

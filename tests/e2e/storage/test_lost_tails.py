@@ -9,7 +9,7 @@ from clients import TOPIC, ask, configure, elect, produce_all, read_all
 from cluster import LAB, Cluster
 from damaged_logs import blocked, fetch, reassign, segments, start, wait, write
 from deployment import await_log, mount, unmount
-from maintenance import run
+from runner import minikafka
 
 COORDINATOR_LOAD_IN_PROGRESS, STORAGE_ERROR, OFFSET_NOT_AVAILABLE = 14, 56, 78
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
@@ -68,7 +68,7 @@ def assert_nothing_is_lost(c):
 
 
 def explain(c, *words):
-    return " ".join(run(c, "explain", *words).stdout.split())
+    return " ".join(minikafka("explain", *words, bootstrap=c.bootstrap, code=None).stdout.split())
 
 
 def offset_error(node, timestamp):
@@ -96,7 +96,9 @@ def assert_readable_without_an_end(c, end):
     )
     assert time.monotonic() - began >= 0.5
 
-    done = run(c, "consume", "t", "--from=beginning", "--exit-eof", "--timeout", "5s")
+    done = minikafka(
+        "consume t", "--from=beginning", "--exit-eof", "--timeout", "5s", bootstrap=c.bootstrap, code=None
+    )
     assert done.stdout.encode().split() == VALUES[:end]
     assert done.returncode != 0 and "was not read to its end" in done.stderr
 

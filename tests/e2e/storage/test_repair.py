@@ -3,7 +3,6 @@
 import contextlib
 import os
 import shutil
-import subprocess
 
 import cluster as lab
 import pytest
@@ -27,6 +26,7 @@ from damaged_logs import (
 )
 from disk_faults import STORAGE_ERROR
 from metrics import Metrics
+from runner import FAILURE, minikafka
 
 
 @pytest.fixture
@@ -136,9 +136,8 @@ def test_a_sole_replica_with_an_unreadable_batch_keeps_working(c, topic):
     flip(segments(directory)[1], 100)
     before = contents(directory)
     assert [fetch(node, topic, offset)["ErrorCode"] for offset in (bad, 0, after)] == [CORRUPT_MESSAGE, 0, 0]
-    consume = [lab.BINARY, "consume", topic, "--from=beginning", "-b", c.bootstrap]
-    result = subprocess.run(consume, capture_output=True, timeout=60, check=False)
-    assert result.returncode and b"CORRUPT_MESSAGE" in result.stderr, result.stderr
+    result = minikafka(f"consume {topic} --from=beginning", bootstrap=c.bootstrap, code=FAILURE)
+    assert "CORRUPT_MESSAGE" in result.stderr, result
     blocked(c, topic, 1)
     assert write(node, topic) == (0, len(VALUES))
     assert contents(directory).startswith(before)

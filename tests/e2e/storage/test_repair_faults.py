@@ -1,7 +1,6 @@
 """A repair never leaves a partition with less than doing nothing would, whatever else fails meanwhile."""
 
 import shutil
-import subprocess
 
 import cluster as lab
 import disk_faults
@@ -26,6 +25,7 @@ from damaged_logs import (
     write,
 )
 from disk_faults import STORAGE_ERROR
+from runner import minikafka
 from stored_batches import stored
 
 END = len(VALUES)
@@ -97,11 +97,6 @@ def served(node, topic):
     return found
 
 
-def command(c, line):
-    arguments = [lab.BINARY, *line.split(), "--bootstrap-server", c.bootstrap]
-    return subprocess.run(arguments, capture_output=True, text=True, timeout=60, check=False).stdout
-
-
 def delete(c, topic):
     ask(c.brokers[1], "DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 20000})
 
@@ -150,9 +145,18 @@ def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(c, topic, rem
         assert served(node, topic) == set(range(END)) - set(bad)
         restart(node, {})
     blocked(c, topic, 1)
-    assert f"only eligible replica of {topic}-0" in command(c, "explain --cluster")
     assert (
-        len(command(c, f"consume {topic} --from beginning --max {bad.start} -X fetch.max.bytes=5000").split())
+        f"only eligible replica of {topic}-0"
+        in minikafka("explain --cluster", bootstrap=c.bootstrap, code=None).stdout
+    )
+    assert (
+        len(
+            minikafka(
+                f"consume {topic} --from beginning --max {bad.start} -X fetch.max.bytes=5000",
+                bootstrap=c.bootstrap,
+                code=None,
+            ).stdout.split()
+        )
         == bad.start
     )
     if remedy == "unclean":

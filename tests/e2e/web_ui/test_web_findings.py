@@ -1,10 +1,8 @@
 """The pages of groups and topics show the findings of `explain`, and the lab agrees with the commands."""
 
 import contextlib
-import json
 import os
 import re
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +15,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from crashes import node_process
 from lab_client import Lab
 from namespaces import in_namespaces
+from runner import minikafka
 from web import expect
 from web_console import REJECTED, TIMERS, go, stall, write
 
@@ -48,10 +47,6 @@ def consumer(c: Cluster, group: str) -> Iterator[Consumer]:
 def commit(c: Cluster, group: str, offset: int) -> None:
     with consumer(c, group) as committer:
         committer.commit(offsets=[TopicPartition("t", 0, offset)], asynchronous=False)
-
-
-def run(*words: str) -> str:
-    return subprocess.check_output([BINARY, *words], text=True, timeout=90)
 
 
 def assert_chinese(page: Any) -> None:
@@ -100,7 +95,7 @@ def test_the_pages_show_what_the_command_finds(browser: Any, c: Cluster) -> None
         stall(member, "t")
 
         def stuck() -> Any:
-            found = json.loads(run("explain", "--group", GROUP, "-b", c.bootstrap, "-o", "json"))["findings"]
+            found = minikafka("explain", "--group", GROUP, "-b", c.bootstrap, "-o", "json").json()["findings"]
             return next((it for it in found if it["code"] == "consumer_stuck"), None)
 
         finding = eventually("the command finds it stuck", stuck, 60, 1)
@@ -254,9 +249,9 @@ def test_a_container_offers_edits_only_with_a_fixed_key(request: Any, tmp_path: 
     variables = {"MINIKAFKA_UI_PORT": "9442", "MINIKAFKA_UI_KEY": key, "TMPDIR": str(tmp_path)}
     env = os.environ | variables | {"KAFKA_LOG_DIRS": str(tmp_path / "data")}
     with node_process([BINARY, "container"], env=env), web.chromium() as chromium:
-        run("health", "--wait", "60s")
+        minikafka("health", "--wait", "60s")
         eventually("the page is served", Lab("http://127.0.0.1:9442").tables, 60)
-        address = subprocess.check_output([BINARY, "ui"], env=env, text=True).split()[-1]
+        address = minikafka("ui", env=env).stdout.split()[-1]
         with web.visit(chromium, address, viewport=LAPTOP) as page:
             expect(page.locator("#locked")).to_contain_text("cannot break nodes")
             expect(web.button(page, "Break Broker 1")).to_be_disabled()
@@ -278,9 +273,9 @@ def test_the_lab_is_healthy_after_a_broker_was_removed() -> None:
         lab = Lab.of(c)
         c.brokers[2].stop()
         lab.until("it is down", lambda it: it["meta"]["health"]["status"] == "node_down")
-        eventually("it is removed", lambda: run("cluster", "remove", "2", "-b", c.bootstrap), 60, 0.5)
-        run("wait", "healthy", "-b", c.bootstrap)
-        assert run("lab", "status", "--data-dir", str(c.data)).startswith("status: healthy\n")
+        assert minikafka("cluster remove 2", bootstrap=c.bootstrap).stdout
+        minikafka("wait healthy", bootstrap=c.bootstrap)
+        assert minikafka("lab status", "--data-dir", str(c.data)).stdout.startswith("status: healthy\n")
 
         lab.call("POST", "/v1/lab/rolling-restart", {})
         assert lab.tables()["nodes"]["2"]["state"] == "exited"

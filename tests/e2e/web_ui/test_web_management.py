@@ -2,17 +2,17 @@
 
 import contextlib
 import json
-import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 import web
 from clients import produce_all
-from cluster import BINARY, Cluster, eventually
+from cluster import Cluster, eventually
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from lab_client import Lab
+from runner import minikafka
 from web import button, expect
 from web_console import finding_codes, stall
 
@@ -175,7 +175,5 @@ def test_a_lagging_replica_neither_stops_nor_hides_a_deletion(tmp_path):
         (tmp_path / "offsets").write_text('{"partitions": [{"topic": "t", "partition": 0, "offset": 1}]}')
         (tmp_path / "config").write_text("request.timeout.ms=1000\ndefault.api.timeout.ms=4000")
         flags = ["--bootstrap-server", c.bootstrap, "--offset-json-file=offsets", "--command-config=config"]
-        printed = subprocess.check_output(
-            [BINARY, "kafka-delete-records.sh", *flags], cwd=tmp_path, text=True
-        )
+        printed = minikafka("kafka-delete-records.sh", *flags, cwd=tmp_path).stdout
         assert "deleteRecords(api=DELETE_RECORDS)" in printed

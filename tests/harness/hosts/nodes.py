@@ -10,6 +10,7 @@ from signal import SIGTERM
 from typing import Any
 
 from cluster import BINARY, probe
+from runner import minikafka
 from waiting import eventually
 
 from hosts.network import Host, Network
@@ -129,10 +130,7 @@ class HostCluster:
 
     def command(self, *words: str, input: str = "") -> str:
         """Runs a command of the binary on the workstation."""
-        command = [str(BINARY), *words, "-b", self.bootstrap]
-        result = subprocess.run(command, input=input, capture_output=True, text=True, check=False)
-        assert result.returncode == 0, f"{words}: {result.stdout} {result.stderr}"
-        return result.stdout
+        return minikafka(*words, bootstrap=self.bootstrap, stdin=input, timeout=None).stdout
 
     def active(self) -> Node:
         def find() -> Node:
