@@ -82,7 +82,7 @@ def await_none(what, find_pending):
         assert not pending, pending[:10]
         return True
 
-    eventually(what, is_done, STALL_SECONDS, every=0.01, progress=lambda: pending)
+    eventually(what, is_done, STALL_SECONDS, every=0.01, up_to=0.05, progress=lambda: pending)
 
 
 def broker_states(cluster):

@@ -48,7 +48,7 @@ def restart(node: Node, config: Config) -> None:
 
 
 def wait(what: str, condition: Callable[[], Any]) -> Any:
-    return eventually(what, condition, 20, every=0.005)
+    return eventually(what, condition, 20, every=0.005, up_to=0.05)
 
 
 def now() -> int:

@@ -4,6 +4,7 @@ import time
 
 # What a condition raises while a node starts or its state is incomplete.
 NOT_YET = (OSError, ValueError, KeyError, TypeError, AssertionError)
+BACKOFF_FACTOR = 1.3
 
 
 class Deadline:
@@ -24,13 +25,15 @@ class Deadline:
         return time.monotonic() > self.end
 
 
-def eventually(what, condition, within, every=0.05, progress=None):
+def eventually(what, condition, within, every=0.05, progress=None, up_to=None):
     """Returns the first true value of `condition()`, or fails with its last value or error.
 
     The limit is `within` seconds. If the time depends on an amount of work, pass `progress`, a function that
     returns how far the work is: each new value restarts the limit.
+
+    The pause between attempts is `every` seconds. With `up_to`, it grows with each attempt until it is that long.
     """
-    deadline = Deadline(within)
+    deadline, pause = Deadline(within), every
     while True:
         # Only an attempt that began after the deadline can fail the wait. This process may have been stalled.
         began_late = deadline.has_expired()
@@ -44,4 +47,6 @@ def eventually(what, condition, within, every=0.05, progress=None):
         if began_late and deadline.has_expired():
             limit = f"no progress for {within} s" if progress else f"not within {within} s"
             raise AssertionError(f"{limit}: {what}; last seen: {last}")
-        time.sleep(every)
+        time.sleep(pause)
+        if up_to:
+            pause = min(pause * BACKOFF_FACTOR, up_to)
