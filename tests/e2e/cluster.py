@@ -181,10 +181,12 @@ class Node:
         texts = [p.read_text(errors="replace") for p in paths if p.exists()]
         return "\n".join(texts)
 
-    def diagnostics(self):
+    def diagnostics(self, logs_only=False):
         """File name -> text. The events of a node that does not respond are only in its log."""
         name = f"{self.role}-{self.id}"
         files = {f"{name}.log": self.log()}
+        if logs_only:
+            return files
         try:
             if not self.is_running():
                 raise OSError("the node is paused" if self.alive() else "the node has exited")
@@ -287,13 +289,13 @@ class Cluster:
             node.ready()
         barrier.await_replicas(self, in_sync=True)
 
-    def diagnostics(self):
+    def diagnostics(self, logs_only=False):
         """File name -> text, for the supervisor and every node, even if the cluster never became ready."""
         files = {"up.log": "".join(self.talk)}
         if not self.nodes:
             files |= {f"{log.parent.name}.log": log.read_text(errors="replace") for log in self.data.glob("*/server.log")}
         for node in self.nodes:
-            files |= node.diagnostics()
+            files |= node.diagnostics(logs_only)
         return files
 
     def report_crashes(self):
@@ -324,10 +326,12 @@ class Cluster:
         self.shared_by = None
         try:
             try:
-                self.before_close()
                 self.report_crashes()
             finally:
-                self._end_processes()
+                try:
+                    self.before_close()
+                finally:
+                    self._end_processes()
             self.report_crashes()  # a controlled shutdown can panic too
         finally:
             Cluster.running.discard(self)

@@ -60,6 +60,31 @@ def test_command(command_logs):
 def test_shared(shared):
     shared.brokers[1].kill()
 """
+TEARDOWNS = """
+import pytest
+from config_support import small_cluster
+
+@pytest.fixture
+def own(request):
+    with small_cluster() as c:
+        c.create("kept", [[1]])
+        yield c
+        assert request.node.name != "test_inside"
+
+@pytest.fixture
+def dependent(own):
+    yield
+    assert False
+
+def test_inside(own):
+    pass
+
+def test_dependent(dependent):
+    pass
+
+def test_passes(own):
+    own.brokers[1].get = lambda *_, **__: pytest.fail("nothing needs the events or the state")
+"""
 CRASHES = """
 import contextlib, os, resource, shutil, signal, subprocess, pytest
 from cluster import BINARY, Cluster, eventually
@@ -202,6 +227,14 @@ def test_a_failure_prints_and_keeps_the_log_and_events_of_each_node(tmp_path):
         assert f'"topic": "{name}"' in (kept[name] / "broker-1.events").read_text()
     assert "end of cluster-1/broker-1.events" in output and "the node is paused" in output
     assert "needs its own cluster, but the fixture `shared` shares this one" in output
+
+
+def test_a_teardown_fetches_events_and_state_only_if_it_fails(tmp_path):
+    assert "3 passed, 2 errors" in run_tests(tmp_path, TEARDOWNS).stdout
+    for name in ("inside", "dependent"):
+        [kept] = (tmp_path / "kept").glob(f"*{name}-teardown/cluster-1")
+        for file in ("broker-1.events", "broker-1.state"):
+            assert '"topic": "kept"' in (kept / file).read_text()
 
 
 @pytest.mark.expects_panic

@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import shutil
+import sys
 import tempfile
 import threading
 
@@ -31,6 +32,8 @@ log_directories = []
 # The crashes since the last phase of a test.
 pending_crashes = []
 reported_crashes = set()
+# Whether the fixtures of a test are being torn down, and none of them has failed.
+in_clean_teardown = False
 
 
 class CommandLogs(threading.Thread):
@@ -104,8 +107,38 @@ def command_logs(tmp_path):
             crashes.report(logs.crashes())
 
 
+def keep_diagnostics(cluster):
+    """Fetches the events and the state of a cluster that is about to close only if a report may need them.
+
+    Before the teardown, the test can still fail. By then, an earlier failure has its report, with all running
+    clusters. The logs are always kept, because a node can panic while it stops.
+    """
+    is_failing = sys.exception() is not None or bool(pending_crashes)
+    ended.append(cluster.diagnostics(logs_only=in_clean_teardown and not is_failing))
+
+
+def run_finalizer(finalizer):
+    """Notes a failure at once. Pytest reports it only after the other fixtures have closed their clusters."""
+    global in_clean_teardown
+    try:
+        finalizer()
+    except BaseException:
+        in_clean_teardown = False
+        raise
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown():
+    global in_clean_teardown
+    in_clean_teardown = True
+    try:
+        return (yield)
+    finally:
+        in_clean_teardown = False
+
+
 def pytest_configure():
-    Cluster.before_close = lambda cluster: ended.append(cluster.diagnostics())
+    Cluster.before_close = keep_diagnostics
     crashes.report = pending_crashes.extend
 
 
@@ -115,8 +148,11 @@ def pytest_runtest_logstart():
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_fixture_setup(fixturedef):
-    """A fixture may stage a scenario and end its cluster before several tests check the results."""
+def pytest_fixture_setup(fixturedef, request):
+    add_finalizer = request.addfinalizer
+    request.addfinalizer = lambda finalizer: add_finalizer(lambda: run_finalizer(finalizer))
+
+    # A fixture may stage a scenario and end its cluster before several tests check the results.
     earlier = len(ended)
     value = yield
     ended_in_fixture[fixturedef.argname] = ended[earlier:]
