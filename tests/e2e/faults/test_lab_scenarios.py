@@ -1,29 +1,33 @@
-"""The guided scenarios on real processes, each in both layouts. test_guide.py checks what the command prints."""
+"""The guided scenarios on real processes, each in both layouts. Those in the guide print what it shows."""
+
+import re
 
 import clients
 import pytest
 from cluster import Cluster
+from guide_pages import GUIDE, assert_leader_has_uncommitted_records, experiments, logs, stable
 from lab_client import TIMERS, Lab
+from runner import minikafka
 
-# For each scenario, the layouts that the gate runs here. It runs the others in test_guide.py.
+# For each scenario, the layouts that the gate runs.
 IN_THE_GATE = {
-    "eligible-leader": [],
-    "epoch-truncation": ["combined"],
-    "fetcher-threads": [],
+    "eligible-leader": ["separate"],
+    "epoch-truncation": ["separate", "combined"],
+    "fetcher-threads": ["separate"],
     "follower-reads": ["separate"],
-    "high-watermark": [],
+    "high-watermark": ["separate"],
     "kill-leader": ["separate"],
-    "long-link": [],
-    "min-isr": [],
-    "network-partition": [],
+    "long-link": ["separate"],
+    "min-isr": ["separate"],
+    "network-partition": ["separate"],
     "not-enough-replicas": [],
-    "one-write": [],
+    "one-write": ["separate"],
     "quorum-loss": ["separate"],
     "request-timed-out": ["combined"],
-    "slow-follower": [],
-    "stalled-follower": [],
-    "straggler": [],
-    "unclean-election": [],
+    "slow-follower": ["separate"],
+    "stalled-follower": ["separate"],
+    "straggler": ["separate"],
+    "unclean-election": ["separate"],
     "watch-isr": ["combined"],
 }
 CASES = [
@@ -31,10 +35,20 @@ CASES = [
     for name, layouts in IN_THE_GATE.items()
     for layout in ("separate", "combined")
 ]
+SHOWN = experiments(GUIDE)
+# Those of the temporary cluster that a reader of the guide gets.
+GUIDE_TIMERS = TIMERS | {"broker.session.timeout.ms": 4000, "replica.lag.time.max.ms": 6000}
+
+
+def test_the_gate_runs_every_experiment_of_the_guide():
+    """test_guide.py runs the one with a flag."""
+    in_the_gate = {name for name, layouts in IN_THE_GATE.items() if "separate" in layouts}
+    assert set(SHOWN) - in_the_gate == {"min-isr --combined"}
 
 
 @pytest.mark.parametrize(("name", "layout"), CASES)
 def test_scenario(name, layout):
+    is_in_the_guide = layout == "separate" and name in SHOWN
     flags = ["--combined"] if layout == "combined" else []
     errors = {
         "not-enough-replicas": 19,
@@ -42,13 +56,18 @@ def test_scenario(name, layout):
         "min-isr": 7 if flags else 19,
         "quorum-loss": 7,
     }
-    if name == "follower-reads":
+    if name == "follower-reads" or is_in_the_guide:
         flags += [f"-X{broker}:broker.rack=rack-{broker}" for broker in (1, 2, 3)]
         flags += ["-Xreplica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"]
-    with Cluster("--lab", *flags, timers=TIMERS) as cluster:
+    with Cluster("--lab", *flags, timers=GUIDE_TIMERS if is_in_the_guide else TIMERS) as cluster:
         lab = Lab.of(cluster)
         assert {it["name"] for it in lab.call("GET", "/v1/lab/scenarios")["scenarios"]} == set(IN_THE_GATE)
-        tables = lab.scenario(name)
+        if is_in_the_guide:
+            check_output(name, minikafka("lab scenario", name, "--ui", lab.url, timeout=None).stdout)
+            tables = lab.tables()
+            assert tables["meta"]["scenario"]["status"] == "passed", tables["meta"]
+        else:
+            tables = lab.scenario(name)
         if name in errors:
             assert any(
                 write["code"] == errors[name] and write["reason"] for write in tables["writes"].values()
@@ -56,6 +75,21 @@ def test_scenario(name, layout):
         if name in ("unclean-election", "epoch-truncation"):
             check_losses(cluster, tables)
         lab.heal()
+
+
+def check_output(name, output):
+    """The command prints what the guide shows, and its drawings bear out the guide's text."""
+    assert stable(output) == stable(SHOWN[name]), output
+    if name == "high-watermark":
+        assert_leader_has_uncommitted_records(output, step=2)
+    if name == "epoch-truncation":
+        assert len({drawing.count("0") for _, _, drawing in logs(output, 4).values()}) == 1, output
+    if name == "slow-follower":
+        first, second, third = (logs(output, step) for step in (1, 2, 3))
+        behind = [step[1][1] - step[3][1] for step in (second, third)]
+        assert 0 < behind[0] < behind[1] and third[3][1] > first[3][1], output
+    if name == "network-partition":
+        assert re.search(r"broker 1  leader .*\n   broker 2  leader ", output), output
 
 
 def check_losses(cluster, tables):

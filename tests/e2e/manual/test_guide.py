@@ -1,6 +1,7 @@
 """The guide's links, quoted code and experiments are true in both languages.
 
-core/replication/tests/it/seeded_bugs.rs checks its transcripts.
+core/replication/tests/it/seeded_bugs.rs checks its transcripts, and test_lab_scenarios.py runs its
+experiments.
 """
 
 import json
@@ -12,46 +13,18 @@ import sys
 
 import pytest
 from cluster import BINARY, ROOT, Cluster, eventually, processes_with
+from guide_pages import GUIDE, assert_leader_has_uncommitted_records, blocks, experiments, stable
 from lab_client import TIMERS, Lab
+from runner import minikafka
 
-GUIDE = ROOT / "docs/guide"
 PAGES = sorted(GUIDE.rglob("*.md"))
 
 
-def blocks(page, kind):
-    """The rest of the first line, and the content, of each fenced block of this kind."""
-    return re.findall(rf"^```{kind}(.*)\n((?s:.*?))^```", page.read_text(), re.MULTILINE)
-
-
-def experiments(directory):
-    found = [
-        text.split("\n", 1) for page in sorted(directory.glob("*.md")) for _, text in blocks(page, "console")
-    ]
-    return {command.removeprefix("$ minikafka lab scenario "): output for command, output in found}
-
-
-def scenario(directory, *words, **options):
+def scenario(directory, *words):
     """Starts the command with its temporary files in the directory."""
     environment = {**os.environ, "TMPDIR": str(directory)}
     command = [BINARY, "lab", "scenario", *words]
-    return subprocess.Popen(
-        command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True, **options
-    )
-
-
-def stable(output):
-    """Leaves out what depends on timing: each broker's own view, times, epochs and counts above zero."""
-    output = re.sub(r"(?m)^(   broker \d) .*", r"\1", output)
-    output = re.sub(r"(epoch |ELR \[)[1-9]", r"\1N", output)
-    output = re.sub(r"(after |: |：)\d+ (ms|毫秒)$", r"\1TIME", output, flags=re.MULTILINE)
-    return re.sub(r"(lost: |记录：)[1-9]\d*", r"\1SOME", output)
-
-
-def logs(output, step):
-    """For each broker after a step: its high watermark, its log end offset and the drawing of its log."""
-    text = output.split(f"\n{step}. ")[1].split("\n\n")[0]
-    rows = re.findall(r"broker (\d) +\w+ +HW (\d+) +LEO (\d+) +(\S*)", text)
-    return {int(broker): (int(mark), int(end), drawing) for broker, mark, end, drawing in rows}
+    return subprocess.Popen(command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(GUIDE)))
@@ -80,14 +53,14 @@ def test_both_languages_have_the_same_rows_in_their_tables(name):
     assert any(rows(GUIDE / name)) and rows(GUIDE / "zh" / name) == rows(GUIDE / name)
 
 
-def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path):
+def test_both_languages_have_the_same_code_transcripts_and_experiments():
     english, chinese = ([it / "README.md", *sorted(it.glob("[0-9]*.md"))] for it in (GUIDE, GUIDE / "zh"))
     assert [page.name for page in english] == [page.name for page in chinese] and len(english) == 10
     for one, other in zip(english, chinese, strict=True):
         for kind in ("rust", "text transcript"):
             assert blocks(one, kind) == blocks(other, kind), one.name
 
-    listed = json.loads(scenario(tmp_path, "-o", "json").communicate()[0])
+    listed = minikafka("lab scenario -o json").json()
     texts = {
         text["en"]: text["zh"] for it in listed for text in (it["title"], *it["steps"], it["conclusion"])
     }
@@ -102,8 +75,8 @@ def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path)
                 assert translation == number + texts.get(text, text)
 
 
-def test_the_scenarios_are_listed_in_the_order_of_the_guide(tmp_path):
-    listed = json.loads(scenario(tmp_path, "-o", "json").communicate()[0])
+def test_the_scenarios_are_listed_in_the_order_of_the_guide():
+    listed = minikafka("lab scenario -o json").json()
     names = "|".join(it["name"] for it in listed)
     chapters = {}
     for page in sorted(GUIDE.glob("[0-9]*.md")):
@@ -112,31 +85,19 @@ def test_the_scenarios_are_listed_in_the_order_of_the_guide(tmp_path):
     assert [(it["name"], it["chapter"]) for it in listed] == [*chapters.items(), ("follower-reads", None)]
 
 
-@pytest.mark.parametrize("words", experiments(GUIDE))
-def test_an_experiment_prints_what_the_guide_shows(words, tmp_path):
-    process = scenario(tmp_path, *words.split())
-    output = process.communicate()[0]
-    assert (process.returncode, stable(output)) == (0, stable(experiments(GUIDE)[words])), output
+def test_an_experiment_starts_its_own_cluster_and_leaves_nothing_behind(tmp_path):
+    words = "min-isr --combined"
+    result = minikafka(f"lab scenario {words}", cwd=tmp_path, env={"TMPDIR": str(tmp_path)}, timeout=None)
+    assert stable(result.stdout) == stable(experiments(GUIDE)[words]), result
     assert not list(tmp_path.iterdir())
-    if words in ("high-watermark", "min-isr --combined"):
-        mark, end, drawing = logs(output, 2 if words == "high-watermark" else 3)[1]
-        assert mark < end and drawing.endswith("|" + "0" * (end - mark)), output
-    if words == "epoch-truncation":
-        assert len({drawing.count("0") for _, _, drawing in logs(output, 4).values()}) == 1, output
-    if words == "slow-follower":
-        first, second, third = (logs(output, step) for step in (1, 2, 3))
-        behind = [step[1][1] - step[3][1] for step in (second, third)]
-        assert 0 < behind[0] < behind[1] and third[3][1] > first[3][1], output
-    if words == "network-partition":
-        assert re.search(r"broker 1  leader .*\n   broker 2  leader ", output), output
+    assert_leader_has_uncommitted_records(result.stdout, step=3)
 
 
 def test_the_straggler_experiment_prints_what_the_guide_shows(tmp_path):
     [english, chinese] = (blocks(it / "9-isr-or-quorum.md", "text benchmark") for it in (GUIDE, GUIDE / "zh"))
     assert english == chinese
     command, shown = english[0][1].split("\n", 1)
-    environment = {**os.environ, "TMPDIR": str(tmp_path)}
-    output = subprocess.check_output([BINARY, *command.split()[2:]], env=environment, text=True)
+    output = minikafka(*command.split()[2:], env={"TMPDIR": str(tmp_path)}, timeout=None).stdout
     assert re.sub(r"[\d.]+ ms", "TIME", output) == re.sub(r"[\d.]+ ms", "TIME", shown)
     assert not list(tmp_path.iterdir())
 
@@ -161,8 +122,8 @@ def test_an_experiment_uses_a_running_lab_and_shows_in_its_ui(tmp_path):
 
 
 def test_an_unknown_scenario_is_refused(tmp_path):
-    process = scenario(tmp_path, "../nothing", stderr=subprocess.PIPE)
-    assert "`minikafka lab scenario` lists them" in process.communicate()[1] and process.returncode == 3
+    result = minikafka("lab scenario ../nothing", cwd=tmp_path, code=3)
+    assert "`minikafka lab scenario` lists them" in result.stderr
 
 
 def test_a_docker_exercise_says_what_is_missing(tmp_path):
