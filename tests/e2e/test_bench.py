@@ -4,8 +4,6 @@ import json, os, subprocess
 import pytest
 from cluster import BINARY, ROOT, Cluster, eventually, processes_with
 
-pytestmark = pytest.mark.cpu_bound
-
 
 def bench(*words, within=240):
     """The JSON that a measurement prints on standard output; its talk goes to standard error."""
@@ -14,6 +12,7 @@ def bench(*words, within=240):
     return json.loads(done.stdout)
 
 
+@pytest.mark.cpu_bound
 def test_what_is_written_is_read_and_counted():
     with Cluster(timers={}, config={"log.retention.check.interval.ms": 200}) as c:
         wrote = bench("produce", "-b", c.bootstrap, "--num-records", 20000, "--record-size", 100, "--repeat", 2, "--keep")
@@ -30,6 +29,7 @@ def test_what_is_written_is_read_and_counted():
         assert paced["runs"][0]["records"] == 1000 and 1.9 < paced["runs"][0]["seconds"]
 
 
+@pytest.mark.cpu_bound
 @pytest.mark.slow
 def test_a_warm_up_lasts_until_retention_deletes():
     with Cluster(timers={}, config={"log.retention.check.interval.ms": 200}) as c:
@@ -39,6 +39,7 @@ def test_a_warm_up_lasts_until_retention_deletes():
         assert "the log begins at" in shown.stderr, shown.stderr
 
 
+@pytest.mark.cpu_bound
 def test_a_measurement_that_is_broken_off_leaves_nothing_behind(tmp_path):
     running = subprocess.Popen([BINARY, "bench", "failover"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, env={**os.environ, "TMPDIR": str(tmp_path)})
     assert "1 of 20" in running.stderr.readline()
@@ -49,6 +50,7 @@ def test_a_measurement_that_is_broken_off_leaves_nothing_behind(tmp_path):
     assert not folder.exists()
 
 
+@pytest.mark.cpu_bound
 def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     page = tmp_path / "page.html"
     found = bench("fetchers", "--threads", 2, "--rtt", 30, "--partitions", 4, "--sizes", "small", "--volume", 8, "--html", page)
@@ -61,6 +63,7 @@ def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     assert "hold no partition" in page.read_text() and "<svg" in page.read_text()
 
 
+@pytest.mark.cpu_bound
 def test_fetches_in_flight_are_measured_and_reported(tmp_path):
     small = "--partitions 2 --in-flight 1,4 --threads 1 --rtt 30 --sizes small --spread even --volume 8"
     found = bench("fetchers", *small.split(), "--html", tmp_path / "page.html")
@@ -72,6 +75,7 @@ def test_fetches_in_flight_are_measured_and_reported(tmp_path):
     assert unsaved.returncode == 2 and "starting" not in unsaved.stderr
 
 
+@pytest.mark.cpu_bound
 @pytest.mark.slow
 def test_every_reader_of_a_workload_gets_every_record():
     small = "--systems minikafka --repeat 1 --duration 100ms --segment-mib 1 --volume 1 --workloads cold-read,tail-readers,quiet-6"
@@ -82,12 +86,14 @@ def test_every_reader_of_a_workload_gets_every_record():
     assert in_memory.returncode == 2 and "cold-read needs a disk" in in_memory.stderr
 
 
+@pytest.mark.cpu_bound
 def test_writes_stand_still_and_go_on_when_a_leader_stops():
     found = bench("failover", "--events", "stop,kill-controller", "--trials", 1)
     stop, controller = found["results"]
     assert 0 < stop["without_writes_ms"]["median"] and 0 < controller["topic_created_ms"]["median"]
 
 
+@pytest.mark.cpu_bound
 def test_groups_are_measured_and_reported(tmp_path):
     small = "--systems minikafka --repeat 1 --duration 200ms --committers 2 --members 3 --offsets 100 --share-records 10000"
     found = bench("groups", *small.split())
@@ -97,6 +103,7 @@ def test_groups_are_measured_and_reported(tmp_path):
     assert "| loading 100 offsets, ms |" in page
 
 
+@pytest.mark.cpu_bound
 def test_transactions_are_measured_and_reported(tmp_path):
     found = bench("transactions", *"--systems minikafka --repeat 1 --duration 100ms --producers 2".split())
     assert [metric["minikafka"][0] > 0 for metric in found["metrics"]] == [True] * 3
@@ -105,6 +112,7 @@ def test_transactions_are_measured_and_reported(tmp_path):
     assert "| transactions per second: 2 producers, 1 record |" in page
 
 
+@pytest.mark.cpu_bound
 @pytest.mark.slow
 def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     saved = tmp_path / "compare.json"
@@ -120,6 +128,7 @@ def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     assert "| consuming a backlog, MB/s |" in subprocess.check_output([BINARY, "bench", "report", saved], text=True)
 
 
+@pytest.mark.cpu_bound
 @pytest.mark.slow
 def test_a_comparison_names_its_storage_and_commit_and_the_cost_of_a_batch(tmp_path):
     small = "--systems minikafka --workloads 64-producers,16k --repeat 1 --duration 300ms --segment-mib 4"
@@ -139,6 +148,7 @@ def test_a_comparison_names_its_storage_and_commit_and_the_cost_of_a_batch(tmp_p
     assert missing.returncode == 2 and "not a writable directory" in missing.stderr
 
 
+@pytest.mark.cpu_bound
 def test_the_comparison_runs_over_tls(tmp_path):
     small = "--tls --systems minikafka --workloads 64k --repeat 1 --duration 100ms --segment-mib 1"
     found = bench("compare", *small.split(), "--save", tmp_path / "tls.json")
@@ -152,6 +162,7 @@ def test_an_unknown_workload_is_refused_with_the_choices():
         assert done.returncode == 2 and "half-rate" in done.stderr
 
 
+@pytest.mark.cpu_bound
 def test_the_cost_of_a_setting_is_measured_in_pairs(tmp_path):
     found = bench("compare", "--costs", "flush", "--repeat", 1, "--volume", 1, "--duration", "1s")
     assert [(len(metric["with"]), len(metric["without"])) for metric in found["metrics"]] == [(1, 1)] * 2

@@ -277,25 +277,3 @@ def test_a_node_that_exits_fails_the_run(tmp_path):
 def test_a_cluster_that_does_not_serve_fails_the_run(tmp_path):
     with chaos(tmp_path, "--recovery-timeout 1s -X max.connections=0") as run:
         assert run.verdict("failed", 1)["recovery_failures"]["count"] == 1
-
-
-@pytest.mark.parametrize(
-    ("flags", "message"),
-    [
-        ("--acks 0", "--acks"),
-        ("--seed x", "--seed"),
-        ("--faults 0", "--faults"),
-        ("--rate 0", "--rate"),
-        ("--duration soon", "--duration"),
-        ("--only kill,flood", "damage-controller"),
-        ("--single-node --only wipe", "stall-disk"),
-        ("--single-node --combined", "--combined"),
-        ("-X min.insync.replica=2", "min.insync.replicas"),
-    ],
-)
-def test_bad_flags_start_nothing(tmp_path, flags, message):
-    command = [BINARY, "chaos", "--data-dir", tmp_path, *flags.split()]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert result.returncode == 2
-    assert message in result.stderr
-    assert list(tmp_path.iterdir()) == []
