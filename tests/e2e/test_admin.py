@@ -5,10 +5,14 @@ import clients
 from clients import BROKER, TOPIC, ask, configure, described, elect, reassign
 import pytest
 from cluster import LAB, Cluster, eventually
+from config_support import covers
+from sharing import cluster_fixtures, on_shared_cluster
 
 SESSION = LAB["broker.session.timeout.ms"] / 1000
+c, shared_cluster = cluster_fixtures(lambda timers: Cluster(timers=timers))
 
 
+@on_shared_cluster
 def test_bad_values_change_nothing(c, topic):
     c.create(topic, [[1, 2, 3]], retention_ms=5000)
     code, text = configure(c.brokers[1], TOPIC, topic, retention_ms=6000, min_insync_replicas=0)
@@ -18,6 +22,7 @@ def test_bad_values_change_nothing(c, topic):
     assert described["Results"][0]["Configs"][0]["Value"] == "5000", "nothing half applied"
 
 
+@on_shared_cluster
 def test_max_message_bytes_takes_effect(c, topic):
     c.create(topic, [[1, 2, 3]])
     raw = clients.Raw(c.brokers[1])
@@ -49,6 +54,7 @@ def ongoing(node):
     return ask(node, "ListPartitionReassignments", 0, {"TimeoutMs": 10000, "Topics": None})["Topics"]
 
 
+@on_shared_cluster
 def test_reassignment_moves_a_replica_with_its_records(c, topic):
     c.create(topic, [[1, 2]])
     values = [b"%d" % n for n in range(5000)]
@@ -79,6 +85,7 @@ def test_a_reassignment_to_a_dead_broker_waits_and_can_be_cancelled(c, topic):
     assert reassign(c.brokers[1], topic, None) == 85
 
 
+@on_shared_cluster
 def test_partitions_are_added_and_take_records(c, topic):
     c.create(topic, [[1, 2, 3]])
     grow = lambda count, lists: ask(c.brokers[2], "CreatePartitions", 3, {"Topics": [{"Name": topic, "Count": count, "Assignments": lists and [{"BrokerIds": ids} for ids in lists]}],
@@ -95,6 +102,7 @@ def fetchers(node):
     return sorted(name for name in node.threads().values() if name.startswith("fetcher-"))
 
 
+@covers("num.replica.fetchers")
 def test_num_replica_fetchers_changes_live(c, topic):
     c.create(topic, [[1, 2, 3]] * 4)
     eventually("one thread for each source", lambda: "fetcher-1-0" in fetchers(c.brokers[2]) and "fetcher-1-1" not in fetchers(c.brokers[2]), 20)

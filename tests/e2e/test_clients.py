@@ -6,8 +6,15 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import clients
+from cluster import NO_RETENTION, Cluster
 
 ALL = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
+
+
+@pytest.fixture(scope="module")
+def c():
+    with Cluster(config=NO_RETENTION) as running:
+        yield running
 
 
 @pytest.mark.smoke

@@ -2,7 +2,10 @@
 import json, re, subprocess
 
 import pytest
-from cluster import BINARY, eventually
+from cluster import BINARY, Cluster, eventually
+from sharing import cluster_fixtures, on_shared_cluster
+
+c, shared_cluster = cluster_fixtures(lambda timers: Cluster(timers=timers))
 
 
 def run(c, *words, stdin=None, code=0):
@@ -11,6 +14,7 @@ def run(c, *words, stdin=None, code=0):
     return result
 
 
+@on_shared_cluster
 def test_topics_come_and_go(c, topic):
     run(c, "topic", "create", topic, "--partitions", "3", "--replication-factor", "3", "--config", "min.insync.replicas=2")
     eventually("every broker knows the topic", lambda: all(topic in subprocess.run([BINARY, "topic", "list", "-b", b.kafka], capture_output=True, text=True).stdout.split() for b in c.brokers.values()), 20)
@@ -21,13 +25,14 @@ def test_topics_come_and_go(c, topic):
     for line in lines:
         assert re.fullmatch(rf"\tTopic: {topic}\tPartition: \d\tLeader: \d\tReplicas: \d,\d,\d\tIsr: \d,\d,\d(\tElr: .*\tLastKnownElr: .*)?", line), line
     facts = json.loads(run(c, "topic", "describe", topic, "-o", "json").stdout)
-    assert facts
+    assert [it["partition_count"] for it in facts["topics"]] == [3]
     assert run(c, "topic", "create", topic, "--partitions", "1", code=1).stderr.count(topic)
     run(c, "topic", "delete", topic)
     eventually("the topic is gone", lambda: topic not in run(c, "topic", "list").stdout.split(), 20)
     run(c, "topic", "describe", topic, code=3)
 
 
+@on_shared_cluster
 def test_produce_and_consume(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "3")
     run(c, "produce", topic, "--acks", "all", stdin="one\ntwo\nthree\n")
@@ -35,6 +40,7 @@ def test_produce_and_consume(c, topic):
     assert run(c, "consume", topic, "--from", "1", "--exit-eof", "-f", "%p:%o %s\\n").stdout == "0:1 two\n0:2 three\n"
 
 
+@on_shared_cluster
 def test_an_unwritable_standard_error_changes_no_result(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1")
     with open("/dev/full", "w") as full:
@@ -44,6 +50,7 @@ def test_an_unwritable_standard_error_changes_no_result(c, topic):
     assert run(c, "consume", topic, "--from", "beginning", "--exit-eof").stdout.startswith("one\n")
 
 
+@on_shared_cluster
 def test_cluster_info_and_api_versions(c):
     text = run(c, "cluster", "info").stdout
     for broker in c.brokers.values():
@@ -52,6 +59,7 @@ def test_cluster_info_and_api_versions(c):
     assert "Produce" in json.dumps(versions)
 
 
+@on_shared_cluster
 def test_log_dump_shows_the_epochs(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "3")
     run(c, "produce", topic, stdin="x\n")
@@ -76,6 +84,7 @@ def facts(c, *words):
     return json.loads(run(c, *words, "-o", "json").stdout)
 
 
+@on_shared_cluster
 def test_configs_are_set_told_and_unset(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "3")
     assert run(c, "configs", "set", "--topic", topic, "min.insync.replicas=2", "retention.ms=1000000").stdout.count(topic) == 2
@@ -89,6 +98,7 @@ def test_configs_are_set_told_and_unset(c, topic):
     run(c, "configs", "set", "--topic", "nosuch", "retention.ms=1", code=3)
 
 
+@on_shared_cluster
 def test_partitions_are_added(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "3")
     run(c, "topic", "alter", topic, "--partitions", "3")
@@ -96,6 +106,7 @@ def test_partitions_are_added(c, topic):
     assert "would not be an increase" in run(c, "topic", "alter", topic, "--partitions", "2", code=1).stderr
 
 
+@on_shared_cluster
 def test_offsets_log_dirs_quorum_and_features(c, topic):
     run(c, "topic", "create", topic, "--assignment", "1:2:3")
     run(c, "produce", topic, stdin="one\ntwo\nthree\n")

@@ -4,15 +4,13 @@ import json, subprocess, time, urllib.parse, urllib.request
 import clients
 import pytest
 from cluster import BINARY, LAB, Cluster, eventually, probe
+from sharing import cluster_fixtures, on_shared_cluster
 
 SESSION = LAB["broker.session.timeout.ms"] / 1000
 LAG = LAB["replica.lag.time.max.ms"] / 1000
 
 
-@pytest.fixture
-def c(timers):
-    with Cluster(config={"minikafka.lab.faults.enable": "true"}, timers=timers) as running:
-        yield running
+c, shared_cluster = cluster_fixtures(lambda timers: Cluster(config={"minikafka.lab.faults.enable": "true"}, timers=timers))
 
 
 def explain(node, topic, **words):
@@ -35,6 +33,7 @@ def fault(node, for_ms=60000, **spec):
     node.post("/v1/faults", {"for_ms": for_ms, **spec})
 
 
+@on_shared_cluster
 def test_nothing_stands_in_the_way(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     for node in c.nodes:
@@ -113,6 +112,7 @@ def test_deadline_shorter_than_the_wait(c, topic):
     eventually("the record is committed all the same", lambda: c.state(topic, 0, 1)["high_watermark"] == 2, 10)
 
 
+@on_shared_cluster
 def test_frame_batch_and_segment_limits(c, topic):
     c.create(topic, [[1, 2, 3]], max_message_bytes=1000)
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0
@@ -135,6 +135,7 @@ def idempotent(node, topic, producer, epoch, sequence):
     return answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
 
+@on_shared_cluster
 def test_sequence_or_producer_epoch(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     assert idempotent(c.brokers[1], topic, 4711, 3, 0) == 0
@@ -160,6 +161,7 @@ def test_replica_offline_for_a_log_error(c, topic):
     assert clients.Raw(c.brokers[3]).produce(topic, b"y")[0] == 56
 
 
+@on_shared_cluster
 def test_internal_topic(c):
     if not any(t["Name"] == "__consumer_offsets" for t in c.metadata()["Topics"]):
         c.create("__consumer_offsets", [[1, 2, 3]])

@@ -4,8 +4,13 @@ import urllib.error, urllib.request
 import clients
 import pytest
 from cluster import Cluster, eventually
+from config_support import covers
+from sharing import cluster_fixtures, on_shared_cluster
+
+c, shared_cluster = cluster_fixtures(lambda timers: Cluster(timers=timers))
 
 
+@on_shared_cluster
 def test_health_of_every_node(c):
     for node in c.nodes:
         for path in ("/health/live", "/health/ready"):
@@ -13,6 +18,7 @@ def test_health_of_every_node(c):
                 assert answer.status == 200
 
 
+@on_shared_cluster
 def test_state_of_a_leader_and_of_its_followers(c, topic):
     c.create(topic, [[1, 2, 3]])
     clients.produce_all(c.bootstrap, topic, [b"%d" % n for n in range(10)], acks="all")
@@ -24,18 +30,21 @@ def test_state_of_a_leader_and_of_its_followers(c, topic):
     assert follower["role"] == "follower" and follower["leader_epoch"] == leader["leader_epoch"]
 
 
+@on_shared_cluster
 def test_raft_state_of_controllers(c):
     states = [n.get("/v1/state")["raft"] for n in c.controllers.values()]
     assert len({s["leader"] for s in states}) == 1 and [s["role"] for s in states].count("leader") == 1
     assert len({s["term"] for s in states}) == 1
 
 
+@on_shared_cluster
 def test_topic_events_have_the_id_as_text(c, topic):
     c.create(topic, [[1]])
-    created = eventually("the event", lambda: [e for n in c.controllers.values() for e in c.kinds(n) if e["kind"] == "topic_created"], 10)
+    created = eventually("the event", lambda: [e for n in c.controllers.values() for e in c.kinds(n) if e["kind"] == "topic_created" and e["topic"] == topic], 10)
     assert len(created[0]["topic_id"]) == 22
 
 
+@on_shared_cluster
 def test_events_are_typed(c):
     events = [e for n in c.nodes for e in c.kinds(n)]
     assert events and all({"seq", "kind", "text"} <= e.keys() for e in events), events[:2]
@@ -47,6 +56,7 @@ def test_no_fault_hook_without_asking(c):
     assert error.value.code == 404
 
 
+@covers("minikafka.lab.faults.enable")
 def test_faults_bite_are_listed_and_expire(topic):
     with Cluster(config={"minikafka.lab.faults.enable": "true"}) as c:
         c.create(topic, [[1, 2, 3]], min_insync_replicas=1)

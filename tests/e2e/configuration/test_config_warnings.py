@@ -4,18 +4,16 @@ import pytest
 from clients import BROKER, TOPIC, ask, configure
 from config_support import Log, create_topic, restart, small_cluster, wait
 from runner import minikafka
+from sharing import cluster_fixtures, on_shared_cluster
 
-
-@pytest.fixture
-def c():
-    with small_cluster() as running:
-        yield running
+c, shared_cluster = cluster_fixtures(lambda _: small_cluster())
 
 
 def warnings(node, *parts):
     return [line for line in node.log().splitlines() if all(part in line for part in ("WARN", *parts))]
 
 
+@on_shared_cluster
 @pytest.mark.parametrize(
     ("key", "value", "reason"),
     [
@@ -26,18 +24,17 @@ def warnings(node, *parts):
 )
 def test_topic_settings(c, topic, key, value, reason):
     broker = c.brokers[1]
-    assert (
-        reason in minikafka("topic create", topic, "--config", f"{key}={value}", bootstrap=c.bootstrap).stderr
-    )
+    result = minikafka("topic create", topic, "--config", f"{key}={value}", bootstrap=c.bootstrap)
+    assert reason in result.stderr, result
     wait("the broker knows the topic", lambda: c.partition(topic))
-    assert (
-        reason in minikafka("configs set", "--topic", topic, f"{key}={value}", bootstrap=c.bootstrap).stderr
-    )
+    result = minikafka("configs set", "--topic", topic, f"{key}={value}", bootstrap=c.bootstrap)
+    assert reason in result.stderr, result
     resource = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": [{"Name": key, "Value": value}]}
     ask(broker, "AlterConfigs", 2, {"Resources": [resource]})
     wait("one warning per request", lambda: len(warnings(broker, f"topic {topic}: {key}", reason)) == 3)
 
 
+@on_shared_cluster
 @pytest.mark.parametrize(
     ("target", "setting", "reason"),
     [
@@ -59,7 +56,6 @@ def test_dynamic_broker_settings(c, target, setting, reason):
 
 
 def test_dynamic_secrets_are_not_shown(c):
-
     change = ["configs", "set", "-b", c.bootstrap]
     texts = {
         "set": minikafka(*change, "--broker=1", "sasl.jaas.config=hunter3", "vendor.license=hunter3").output
@@ -85,23 +81,19 @@ def test_dynamic_secrets_are_not_shown(c):
     assert "sasl.jaas.config=[hidden]" in texts["set"] and "payload: [hidden]" in texts[dump, path]
 
 
+@on_shared_cluster
 def test_only_applied_settings_without_effect_are_logged(c, topic):
     broker = c.brokers[1]
     key = "local.retention.bytes"
     assert create_topic(broker, topic, {key: "1"}, validate_only=True)["ErrorCode"] == 0
-    assert (
-        minikafka("topic create", topic, "--config", "cleanup.policy=compact", bootstrap=c.bootstrap).stderr
-        == ""
+    result = minikafka("topic create", topic, "--config", "cleanup.policy=compact", bootstrap=c.bootstrap)
+    assert result.stderr == "", result
+    result = minikafka(
+        "configs set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1", bootstrap=c.bootstrap
     )
-    assert (
-        minikafka(
-            "configs set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1", bootstrap=c.bootstrap
-        ).stderr
-        == ""
-    )
-    assert minikafka(
-        "configs set", "--topic", topic, f"{key}=1", "--validate-only", bootstrap=c.bootstrap
-    ).stderr
+    assert result.stderr == "", result
+    result = minikafka("configs set", "--topic", topic, f"{key}=1", "--validate-only", bootstrap=c.bootstrap)
+    assert result.stderr, result
     assert configure(broker, TOPIC, topic, local_retention_ms="soon")[0] != 0
     assign, delete = 0, 1
     for operation in (delete, assign):

@@ -19,6 +19,7 @@ from clients import TOPIC, ask, configure, elect
 from cluster import Cluster, eventually, probe
 from config_support import covers
 from runner import FAILURE, minikafka
+from sharing import cluster_fixtures, on_shared_cluster
 
 BOUNDS = {
     "heartbeat.interval.ms": (100, 200, 300),
@@ -44,10 +45,7 @@ CONFIG = BOUND_KEYS | {
 NOT_AVAILABLE, INVALID_CONFIG, GROUP_FULL, INVALID_RECORD_STATE, SESSION_LIMIT = 15, 40, 81, 121, 133
 
 
-@pytest.fixture
-def c():
-    with Cluster(config=CONFIG) as running:
-        yield running
+c, shared_cluster = cluster_fixtures(lambda _: Cluster(config=CONFIG))
 
 
 @pytest.fixture
@@ -72,6 +70,7 @@ def acknowledged(member, *acks):
     return results(member.acknowledge(*acks))[0]["ErrorCode"]
 
 
+@on_shared_cluster
 @covers(*BOUND_KEYS)
 def test_a_group_has_the_brokers_defaults_and_bounds(g):
     for name, (low, default, high) in BOUNDS.items():
@@ -115,6 +114,7 @@ def test_an_expired_lock_wakes_a_waiting_member(c, g):
     assert metric(c.brokers[1], "minikafka_share_locks_expired_total") >= 2
 
 
+@on_shared_cluster
 def test_a_fetch_waits_for_new_records_and_for_min_bytes(g):
     member = g.join()
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -123,6 +123,7 @@ def test_a_fetch_waits_for_new_records_and_for_min_bytes(g):
         assert waiting.result() == [[0, 101, 1]]
 
 
+@on_shared_cluster
 def test_only_a_limit_of_zero_bytes_keeps_the_first_batch_back(g):
     g.produce(1, 1)
     member = g.join()
@@ -130,6 +131,7 @@ def test_only_a_limit_of_zero_bytes_keeps_the_first_batch_back(g):
     assert member.poll(MaxBytes=0, MaxWaitMs=10) == []
 
 
+@on_shared_cluster
 def test_a_group_can_start_at_an_age(g):
     g.configure(auto_offset_reset="by_duration:PT1H")
     g.x.produce(g.topic, batch(3, ts=int((time.time() - 7200) * 1000)))
@@ -137,6 +139,7 @@ def test_a_group_can_start_at_an_age(g):
     assert g.join().acquire() == [[3, 4, 1]]
 
 
+@on_shared_cluster
 def test_compacted_records_are_skipped(c, g):
     g.topic = g.x.topic(cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0)
 
@@ -260,6 +263,7 @@ def topic_on(c, g, assignment, **config):
     return probe.Topic(name, uuid.UUID(c.metadata(name)["Topics"][0]["TopicId"]), len(assignment))
 
 
+@on_shared_cluster
 def test_a_member_that_commits_after_each_fetch_reads_every_partition(c, g):
     member, served = join_two_partitions(c, g, 30), []
     while len(served) < 20:
@@ -270,6 +274,7 @@ def test_a_member_that_commits_after_each_fetch_reads_every_partition(c, g):
     assert set(served[10:]) == {0, 1}
 
 
+@on_shared_cluster
 def test_a_last_delivery_has_no_records_of_other_partitions(c, g):
     g.configure(delivery_count_limit=3)
     member, deliveries = join_two_partitions(c, g, 1), []
@@ -323,6 +328,7 @@ def test_an_added_partition_is_read_from_its_beginning(c, g, is_stopped):
     eventually("an original partition starts at its end", lambda: start_offset(g, 0) == 5, 30)
 
 
+@on_shared_cluster
 def test_an_added_partition_counts_in_the_lag_of_a_group_without_members(c, g):
     g.configure(auto_offset_reset="latest")
     member = g.join()
@@ -364,6 +370,7 @@ def reassign(c, topic, replicas):
     )
 
 
+@on_shared_cluster
 def test_a_partition_starts_with_its_first_fetch_although_another_fills_that(c, g):
     g.topic = topic_on(c, g, [[1], [1]])
     g.produce(1, 1)
@@ -376,6 +383,7 @@ def test_a_partition_starts_with_its_first_fetch_although_another_fills_that(c, 
     eventually("partition 1 has a start", lambda: start_offset(g, 1) == 0, 30)
 
 
+@on_shared_cluster
 def test_a_reset_to_minus_one_applies_the_configured_start(g):
     g.produce(3)
     for offset in (2, -1):
@@ -384,6 +392,7 @@ def test_a_reset_to_minus_one_applies_the_configured_start(g):
     assert g.join().acquire() == [[0, 2, 1]]
 
 
+@on_shared_cluster
 def test_moving_a_follower_disturbs_no_lock_and_no_waiting_fetch(c, g):
     g.topic = topic_on(c, g, [[1, 2]])
     g.produce(4)
@@ -456,6 +465,7 @@ def test_the_records_after_an_unclean_election_are_delivered(c, g, added):
     assert member.acquire() == [[10, 9 + added, 1]]
 
 
+@on_shared_cluster
 def test_members_take_turns_when_one_batch_fills_the_window(g):
     def work(member):
         held = []
@@ -476,6 +486,7 @@ def test_members_take_turns_when_one_batch_fills_the_window(g):
     assert min(served.count(it.id) for it in members) >= 5
 
 
+@on_shared_cluster
 def test_a_member_that_waits_for_more_bytes_keeps_its_turn_only_briefly(g):
     g.produce(1)
     member, waiter = g.join(), g.join()
@@ -493,6 +504,7 @@ def test_a_member_that_waits_for_more_bytes_keeps_its_turn_only_briefly(g):
     assert max(waits) >= 0.02, "one fetch has yielded first"
 
 
+@on_shared_cluster
 @pytest.mark.parametrize(
     ("protocol", "message"), [("classic", "belongs to a share group"), ("consumer", "not a consumer group")]
 )
@@ -502,6 +514,7 @@ def test_consume_explains_that_its_group_is_a_share_group(c, g, protocol, messag
     assert message in minikafka(line, bootstrap=c.bootstrap, code=FAILURE).stderr
 
 
+@on_shared_cluster
 def test_the_tools_print_what_kafka_prints(c, g):
     def run(line):
         line = line.replace("NAME", g.id).replace("TOPIC", g.topic.name)

@@ -10,6 +10,7 @@ from config_support import TIMERS, covers, restart, small_cluster, wait
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from group_support import configs
 from metrics import Metrics
+from sharing import cluster_fixtures, on_shared_cluster
 from upgrade_fixture import FIXTURES, in_sync, values
 
 # isort: split
@@ -28,10 +29,7 @@ CONFIG = SMALL | {
 }
 
 
-@pytest.fixture
-def c():
-    with small_cluster(CONFIG | NO_RETENTION, brokers=3) as cluster:
-        yield cluster
+c, shared_cluster = cluster_fixtures(lambda _: small_cluster(CONFIG | NO_RETENTION, brokers=3))
 
 
 def connect(c):
@@ -69,6 +67,7 @@ def total(c, name, **labels):
     return sum(Metrics(node)(name, **labels) for node in c.brokers.values())
 
 
+@on_shared_cluster
 @covers(*(key for key in CONFIG if key.startswith("transaction.")))
 def test_the_settings_of_the_coordinator(c, x):
     p = RawProducer(x, True)
@@ -81,6 +80,7 @@ def test_the_settings_of_the_coordinator(c, x):
     assert ask(c.brokers[1], "CreatePartitions", 3, grow)["Results"][0]["ErrorCode"] == 37
 
 
+@on_shared_cluster
 @pytest.mark.smoke
 def test_commit_abort_and_fence(c, x):
     def ended():
@@ -105,6 +105,7 @@ def test_commit_abort_and_fence(c, x):
     assert [now - then for now, then in zip(ended(), before, strict=True)] == [2, 1, 1]
 
 
+@on_shared_cluster
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_offsets_commit_and_abort_with_the_records(c, x, protocol):
     source, sink = x.topic().name, x.topic().name
@@ -122,6 +123,7 @@ def test_offsets_commit_and_abort_with_the_records(c, x, protocol):
     assert_committed(c, sink, [b"1", b"3"])
 
 
+@on_shared_cluster
 def test_requests_do_not_overtake_a_write_that_is_being_verified(x):
     p = RawProducer(x, True, x.topic(3))
     for partition in range(3):
@@ -135,6 +137,7 @@ def test_requests_do_not_overtake_a_write_that_is_being_verified(x):
         assert [(it["ErrorCode"], it["BaseOffset"]) for it in results] == [(0, 0), (0, 1), (0, 2)]
 
 
+@on_shared_cluster
 def test_invalid_ids_and_partitions_are_rejected(x):
     p, long = RawProducer(x, True), "x" * 40_000
     assert p.init(TransactionalId=long)["ErrorCode"] == 42

@@ -91,6 +91,13 @@ def test_an_older_broker_is_queried_over_http():
         assert "an older minikafka" in run("clients", other).stderr
 
 
+@pytest.fixture(scope="module")
+def shared():
+    with Cluster("--brokers", "1", "--controllers", "1") as c:
+        c.create("t", [[1]])
+        yield c
+
+
 class TestHealthyCluster:
     @pytest.fixture
     def c(self):
@@ -108,8 +115,8 @@ class TestHealthyCluster:
     @pytest.mark.parametrize(
         "arguments", ["-p 1", "t --group g", "--group g -p 1", "--cluster t", "t --acks 2"]
     )
-    def test_invalid_arguments(self, c, arguments):
-        assert run(f"explain {arguments}", c.bootstrap).returncode == USAGE
+    def test_invalid_arguments(self, shared, arguments):
+        assert run(f"explain {arguments}", shared.bootstrap).returncode == USAGE
 
     def test_risky_settings_warn(self, c):
         for command, warning in [

@@ -11,7 +11,8 @@ from cluster import eventually, probe
 from config_support import covers, restart, small_cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from metrics import Metrics
-from runner import minikafka
+from runner import FAILURE, minikafka
+from sharing import cluster_fixtures, on_shared_cluster
 from standalone import Standalone
 
 PRODUCE, FETCH = "producer_byte_rate", "consumer_byte_rate"
@@ -20,11 +21,8 @@ REPLICA_NOT_AVAILABLE, INVALID_REQUEST, QUOTA_EXCEEDED = 9, 42, 89
 DEFAULT = None
 
 
-@pytest.fixture
-def cluster():
-    """Two brokers with a burst of one second."""
-    with small_cluster({"quota.window.num": 2}, brokers=2) as running:
-        yield running
+# Two brokers with a burst of one second.
+cluster, shared_cluster = cluster_fixtures(lambda _: small_cluster({"quota.window.num": 2}, brokers=2))
 
 
 @pytest.fixture
@@ -119,6 +117,7 @@ def test_the_most_specific_quota_of_an_authenticated_user_applies(tmp_path):
         assert connect(node).call("ApiVersions", 2)["ThrottleTimeMs"] == 0, "nobody is known before SASL"
 
 
+@on_shared_cluster
 @pytest.mark.parametrize(("acks", "more"), [(1, {}), (-1, {REQUEST: 1000}), (0, {})])
 def test_pipelined_writes_keep_their_order_and_the_rate(broker, topic, acks, more):
     limit(broker, topic, {PRODUCE: 20_000, **more})
@@ -145,6 +144,7 @@ def test_an_open_connection_follows_changes(broker, topic):
     assert throttle_seconds(connection, topic, 100_000, topic) == 0
 
 
+@on_shared_cluster
 def test_a_muted_connection_is_released_when_its_client_leaves(broker, topic):
     def connections():
         listed = minikafka("clients -o json", bootstrap=broker.kafka, code=None).json()["clients"]
@@ -186,6 +186,7 @@ def test_usage_is_forgotten_after_the_window_and_a_changed_quota_unmutes(broker,
     eventually("no debt", lambda: throttle_seconds(connect(broker), topic, 1, topic) == 0, 20, every=0.1)
 
 
+@on_shared_cluster
 @pytest.mark.parametrize("acks", [1, 0])
 def test_a_muted_write_is_dropped_if_its_client_gives_up_on_the_response(broker, topic, acks):
     connection = muted_write(broker, topic, acks)
@@ -246,6 +247,7 @@ def fetch_first_batch(connection, topic, *partitions):
     return [it["PartitionIndex"] for found in topics for it in found["Partitions"] if it["Records"]]
 
 
+@on_shared_cluster
 def test_a_fetch_under_a_quota_starts_with_the_partition_that_the_last_one_left_out(cluster, topic):
     broker = cluster.brokers[1]
     cluster.create(topic, [[1]] * 3)
@@ -271,6 +273,7 @@ def test_a_refused_fetch_keeps_its_place_for_as_long_as_its_connection_is_open()
         eventually("the small fetch is served", lambda: fetch_first_batch(small, "t", 0) == [0], 20)
 
 
+@on_shared_cluster
 def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):
     limit(broker, topic, {PRODUCE: 100_000, FETCH: 100_000})
     values, throttles = [b"%1000d" % number for number in range(300)], []
@@ -297,6 +300,7 @@ def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):
     )
 
 
+@on_shared_cluster
 def test_a_batch_above_the_burst_is_fetched_after_its_throttle_time(broker, topic):
     limit(broker, topic, {FETCH: 10_000})
     connection, started = connect(broker), time.monotonic()
@@ -308,6 +312,7 @@ def test_a_batch_above_the_burst_is_fetched_after_its_throttle_time(broker, topi
     assert time.monotonic() - started >= first["ThrottleTimeMs"] / 1000 >= 0.5
 
 
+@on_shared_cluster
 def test_a_waiting_fetch_uses_no_request_time(broker, topic):
     limit(broker, topic, {REQUEST: 50})
     partitions = [{"PartitionMaxBytes": 1000}]
@@ -330,19 +335,11 @@ def test_a_throttled_client_is_listed_explained_and_counted(broker, topic):
     listed = minikafka("clients", bootstrap=broker.kafka, code=None).stdout
     assert cause in listed and "\x1b" not in listed
     broker.cluster.create(f"{topic}-other", [[1]])
-    assert (
-        minikafka("explain", f"{topic}-other", "-o", "json", bootstrap=broker.kafka, code=None).json()[
-            "cause"
-        ]
-        == "nothing"
-    )
+    assert minikafka(f"explain {topic}-other -o json", bootstrap=broker.kafka).json()["cause"] == "nothing"
 
     limit(broker, name, {PRODUCE: None})
     assert throttle_seconds(connection, topic, 1, name) == 0
-    assert (
-        minikafka("explain", topic, "-o", "json", bootstrap=broker.kafka, code=None).json()["cause"]
-        == "nothing"
-    )
+    assert minikafka(f"explain {topic} -o json", bootstrap=broker.kafka).json()["cause"] == "nothing"
 
 
 def test_a_throttled_consumer_is_explained_for_its_topic_and_group(broker, topic):
@@ -379,15 +376,9 @@ def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, b
 def test_a_command_above_the_mutation_quota_names_the_quota(broker, topic):
     limit(broker, topic, {MUTATION: 0.001})
     assert create(broker, f"{topic}-first", 1, topic)[0] == 0
-    done = minikafka(
-        "topic create",
-        f"{topic}-second",
-        "--timeout=2s",
-        f"-Xclient.id={topic}",
-        bootstrap=broker.kafka,
-        code=None,
-    )
-    assert done.returncode != 0 and "used up its controller_mutation_rate" in done.stderr, done.stderr
+    line = f"topic create {topic}-second --timeout=2s -Xclient.id={topic}"
+    done = minikafka(line, bootstrap=broker.kafka, code=FAILURE)
+    assert "used up its controller_mutation_rate" in done.stderr, done.stderr
 
 
 @covers(
@@ -415,6 +406,7 @@ def test_quotas_survive_a_restart_and_the_windows_set_the_burst():
         assert code == QUOTA_EXCEEDED and 440 < seconds <= 500
 
 
+@on_shared_cluster
 def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, topic):
     limit(broker, topic, {PRODUCE: 10_000})
     settings = [
@@ -424,19 +416,13 @@ def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, 
         "max.in.flight.requests.per.connection=1",
     ]
     started = time.monotonic()
-    done = minikafka(
-        "produce",
-        topic,
-        *(f"-X{it}" for it in settings),
-        bootstrap=broker.kafka,
-        stdin=("v" * 25_000 + "\n") * 2,
-        code=None,
-    )
-    assert done.returncode == 0, done.stderr
+    flags = [f"-X{it}" for it in settings]
+    minikafka("produce", topic, *flags, bootstrap=broker.kafka, stdin=("v" * 25_000 + "\n") * 2)
     assert time.monotonic() - started >= 1.5
     assert len(clients.read_all(broker.kafka, topic)) == 2
 
 
+@on_shared_cluster
 @pytest.mark.parametrize(
     ("args", "message"),
     [
@@ -448,12 +434,11 @@ def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, 
     ],
 )
 def test_the_tool_reports_invalid_changes(cluster, args, message):
-    done = minikafka(
-        "kafka-configs.sh", "--alter", *args.split(), bootstrap=cluster.brokers[1].kafka, code=None
-    )
-    assert done.returncode == 1 and message in done.stderr, done.stderr
+    done = minikafka(f"kafka-configs.sh --alter {args}", bootstrap=cluster.brokers[1].kafka, code=1)
+    assert message in done.stderr, done.stderr
 
 
+@on_shared_cluster
 def test_a_name_that_clients_could_not_decode_is_refused(cluster):
     entry = {
         "Entity": [{"EntityType": "user", "EntityName": "u" * 40_000}],
@@ -466,6 +451,7 @@ def test_a_name_that_clients_could_not_decode_is_refused(cluster):
     )
 
 
+@on_shared_cluster
 def test_only_a_hosted_replica_can_move_to_the_log_directory(cluster, broker, topic):
     def move(node):
         path = clients.ask(node, "DescribeLogDirs", 4, {"Topics": []})["Results"][0]["LogDir"]

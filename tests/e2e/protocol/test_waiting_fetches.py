@@ -10,17 +10,15 @@ from cluster import probe
 from config_support import Log, small_cluster, wait
 from disk_faults import failing_calls, segment
 from metrics import Metrics
+from sharing import cluster_fixtures, on_shared_cluster
 
 OUT_OF_RANGE, UNKNOWN_PARTITION, UNKNOWN_LEADER_EPOCH = 1, 3, 75
 BYTES_OUT = "kafka_server_brokertopicmetrics_bytesout_total"
 BATCH_BYTES = len(codec.batch())
 
 
-@pytest.fixture
-def c():
-    # The scrub would add its reads to those that the tests count.
-    with small_cluster({"minikafka.log.scrub.bytes.per.second": 0}) as cluster:
-        yield cluster
+# The scrub would add its reads to those that the tests count.
+c, shared_cluster = cluster_fixtures(lambda _: small_cluster({"minikafka.log.scrub.bytes.per.second": 0}))
 
 
 class Reader:
@@ -60,6 +58,7 @@ def file_bytes_read(task):
     return int(re.search(r"rchar: (\d+)", (task / "io").read_text())[1])
 
 
+@on_shared_cluster
 def test_a_fetch_that_waits_for_min_bytes_reads_and_counts_once(c):
     log = Log(c)
     size = 400 * len(codec.batch(value=b"x" * 2500))
@@ -73,6 +72,7 @@ def test_a_fetch_that_waits_for_min_bytes_reads_and_counts_once(c):
     assert Metrics(log.broker)(BYTES_OUT, topic=log.name) == size
 
 
+@on_shared_cluster
 @pytest.mark.parametrize("stored", [0, 3, 300])
 def test_min_bytes_is_exact_over_old_and_new_records_of_all_partitions(c, stored):
     log = Log(c, partitions=2)
@@ -86,6 +86,7 @@ def test_min_bytes_is_exact_over_old_and_new_records_of_all_partitions(c, stored
     wait_until_delayed(log, 0)
 
 
+@on_shared_cluster
 def test_a_new_segment_ends_the_wait(c):
     log = Log(c, {"segment.bytes": 1 << 20})
     reader = Reader(log).send([0], 10 << 20)
@@ -95,6 +96,7 @@ def test_a_new_segment_ends_the_wait(c):
     assert len(codec.batches(reader.receive()[0])) == 1
 
 
+@on_shared_cluster
 def test_a_first_batch_above_the_limit_ends_the_wait(c):
     log = Log(c)
     reader = Reader(log).send([0], 1, limit=0)
@@ -103,6 +105,7 @@ def test_a_first_batch_above_the_limit_ends_the_wait(c):
     assert len(reader.receive()[0]) == BATCH_BYTES
 
 
+@on_shared_cluster
 def test_readers_at_the_log_end_share_their_reads(c):
     log = Log(c)
     readers = [Reader(log).send([0], 1) for _ in range(40)]
@@ -113,6 +116,7 @@ def test_readers_at_the_log_end_share_their_reads(c):
     assert file_bytes_read(process(log)) - before < 20 * len(records)
 
 
+@on_shared_cluster
 def test_a_connection_sees_every_change_of_a_partition_that_was_quiet(c):
     log = Log(c, partitions=2)
     reader = Reader(log)
@@ -152,6 +156,7 @@ def test_a_large_read_leaves_the_network_threads(c):
     assert read < 1_000_000
 
 
+@on_shared_cluster
 def test_only_partitions_that_exist_count_as_fetched(c):
     log = Log(c, partitions=2)
     Reader(log).send([0] * 50).receive()

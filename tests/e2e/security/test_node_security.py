@@ -141,17 +141,23 @@ def c():
         yield c
 
 
-@pytest.fixture
-def callers(c):
+@pytest.fixture(scope="module")
+def shared():
+    with Secured("--secure", "--brokers=2", "--controllers=1", config=CONFIG, timers=TIMERS) as c:
+        yield c
+
+
+@pytest.fixture(scope="module")
+def callers(shared):
     return {
         "plaintext": (None, "refused"),
-        "no certificate": (c.tls(), "refused"),
-        "super user from the same CA": (c.tls(c.issue("admin")), "refused"),
-        "the node's name, but unlisted": (c.tls(c.issue("minikafka-node")), "refused"),
-        "listed, from another CA": (c.tls(c.issue("other-node", trusted=False)), "refused"),
-        "client without ALPN": (c.tls(c.issue("alice"), alpn=[]), "refused"),
-        "listed": (c.tls(c.issue("other-node")), "served"),
-        "the node's certificate": (c.tls(c.files / "node.pem"), "served"),
+        "no certificate": (shared.tls(), "refused"),
+        "super user from the same CA": (shared.tls(shared.issue("admin")), "refused"),
+        "the node's name, but unlisted": (shared.tls(shared.issue("minikafka-node")), "refused"),
+        "listed, from another CA": (shared.tls(shared.issue("other-node", trusted=False)), "refused"),
+        "client without ALPN": (shared.tls(shared.issue("alice"), alpn=[]), "refused"),
+        "listed": (shared.tls(shared.issue("other-node")), "served"),
+        "the node's certificate": (shared.tls(shared.files / "node.pem"), "served"),
     }
 
 
@@ -218,14 +224,13 @@ def test_the_tables_list_every_method_and_route():
 
 @covers("minikafka.node.subjects")
 @pytest.mark.parametrize("method", GRPC)
-def test_only_nodes_may_call_a_grpc_method(c, callers, method):
+def test_only_nodes_may_call_a_grpc_method(shared, callers, method):
     for role in ["broker", "controller"]:
+        node = shared.node(role)
         for caller, (tls, outcome) in callers.items():
             expected = "unimplemented" if outcome == "served" and role not in GRPC[method] else outcome
-            assert grpc(grpc_address(c.node(role)), method, tls) == expected, (role, caller)
-        eventually(
-            "the reason is logged", lambda role=role: '"CN=admin" is not a node' in c.node(role).log(), 30
-        )
+            assert grpc(grpc_address(node), method, tls) == expected, (role, caller)
+        eventually("the reason is logged", lambda node=node: '"CN=admin" is not a node' in node.log(), 30)
 
 
 @covers("minikafka.http.token", "minikafka.http.ssl.enable")

@@ -14,6 +14,7 @@ from config_support import DAY, HOUR, Log, covers, restart, small_cluster
 from group_support import OFFSETS, Group
 from metrics import Metrics
 from runner import minikafka
+from sharing import cluster_fixtures, on_shared_cluster
 from stored_batches import stored
 
 BACKOFF, BUFFER = "log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size"
@@ -30,10 +31,7 @@ INVALID_CONFIG = 40
 INVALID_RECORD = 87
 
 
-@pytest.fixture
-def c(timers):
-    with small_cluster(timers | CONFIG, brokers=2) as running:
-        yield running
+c, shared_cluster = cluster_fixtures(lambda timers: small_cluster(timers | CONFIG, brokers=2))
 
 
 def wait(what, condition):
@@ -105,6 +103,7 @@ def test_clients_and_the_dump_tool_read_a_compacted_log(c):
     assert f"{log.name}-0] Compacted up to offset {len(written)}" in log.broker.log()
 
 
+@on_shared_cluster
 def test_consumers_reach_the_end_of_a_log_that_ends_in_an_expired_tombstone(c):
     log = Log(c, {**EAGER, "delete.retention.ms": 0})
     put(log, "aabb")
@@ -112,9 +111,8 @@ def test_consumers_reach_the_end_of_a_log_that_ends_in_an_expired_tombstone(c):
     wait_for(log, [1, 4])
     settle(log.broker)
     assert read_all(c.bootstrap, log.name) == [(1, b"v"), (4, None)]
-    assert (
-        minikafka(f"consume {log.name} --from=beginning --exit-eof", bootstrap=c.bootstrap).stdout == "v\n\n"
-    )
+    result = minikafka(f"consume {log.name} --from=beginning --exit-eof", bootstrap=c.bootstrap)
+    assert result.stdout == "v\n\n", result
     partition = kafka.TopicPartition(log.name, 0)
     with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=log.broker.kafka)) as consumer:
         consumer.assign([partition])
@@ -151,6 +149,7 @@ def test_a_topic_setting_and_its_broker_default(c, key, default, others, outcome
             check(log, offsets)
 
 
+@on_shared_cluster
 def test_a_compacted_segment_keeps_its_modification_time(c):
     log = Log(c, {"segment.ms": HOUR})
     log.append(records=2, age=5 * HOUR)
@@ -162,6 +161,7 @@ def test_a_compacted_segment_keeps_its_modification_time(c):
     assert segment.stat().st_mtime == 10**9
 
 
+@on_shared_cluster
 def test_a_minimum_lag_above_the_maximum_is_refused(c):
     low, high = "min.compaction.lag.ms", "max.compaction.lag.ms"
     refusal = (INVALID_CONFIG, f"conflict topic config setting {low} (6) > {high} (5)")
@@ -175,6 +175,7 @@ def test_a_minimum_lag_above_the_maximum_is_refused(c):
     assert (result["ErrorCode"], result["ErrorMessage"]) == refusal
 
 
+@on_shared_cluster
 def test_retention_and_delete_records_apply_with_both_policies(c):
     log = Log(c, {**EAGER, "cleanup.policy": "compact,delete"})
     put(log, "abbbc", age=HOUR)

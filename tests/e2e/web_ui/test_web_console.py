@@ -36,6 +36,12 @@ def c():
         yield running
 
 
+@pytest.fixture(scope="module")
+def shared():
+    with Cluster("--brokers", "1", "--controllers", "1") as running:
+        yield running
+
+
 @pytest.fixture
 def lab(c):
     return Lab.of(c)
@@ -319,9 +325,9 @@ def test_a_scan_shows_its_progress_and_limits_and_is_cancelled(page, c, lab, top
         ({"topic": "../x"}, 404, "does not exist"),
     ],
 )
-def test_a_bad_scan_is_explained(c, lab, topic, body, status, text):
-    c.create(topic, [[1]])
-    with lab.open("POST", "/v1/records", {"topic": topic} | body) as response:
+def test_a_bad_scan_is_explained(shared, topic, body, status, text):
+    shared.create(topic, [[1]])
+    with Lab.of(shared).open("POST", "/v1/records", {"topic": topic} | body) as response:
         assert (response.status, text in json.load(response)["error"]) == (status, True)
 
 
