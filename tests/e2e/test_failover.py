@@ -93,14 +93,28 @@ def test_min_isr_three_with_one_broker_killed(c, topic):
 
 def test_sigterm_moves_leadership_before_the_process_ends(c, topic):
     c.create(topic, [[3, 1, 2]], min_insync_replicas=2)
-    writer = threading.Thread(target=lambda: outcomes.extend(clients.produce_all(c.bootstrap, topic, slow(2000, 400), acks="all", enable_idempotence=True)))
-    outcomes = []
+    sent, outcomes, stopped = [], [], threading.Event()
+
+    def load():
+        """Lasts through the whole shutdown, and ends with a record that only the new leader can take."""
+        for value in slow(1_000_000, 400):
+            is_last = stopped.is_set()
+            sent.append(value)
+            yield value
+            if is_last:
+                return
+    writer = threading.Thread(target=lambda: outcomes.extend(clients.produce_all(c.bootstrap, topic, load(), acks="all", enable_idempotence=True)))
     writer.start()
-    c.brokers[3].stop()
+    try:
+        eventually("the leader has committed a write", lambda: c.state(topic, 0, 3)["high_watermark"] > 0, 30)
+        c.brokers[3].stop()
+    finally:
+        stopped.set()
     facts = c.partition(topic, at=1)
     assert facts["leader"] == 1 and 3 not in facts["isr"]
     writer.join(60)
-    assert [o for o in outcomes if o[1]] == [] and len(outcomes) == 2000
+    assert [o for o in outcomes if o[1]] == [] and len(outcomes) == len(sent)
+    assert [v for _, v in clients.read_all(c.brokers[1].kafka, topic)] == sent
     assert (c.brokers[3].data / ".kafka_cleanshutdown").exists()
     assert "Controlled shutdown request returned successfully" in c.brokers[3].log(), "granted, not timed out"
 

@@ -13,6 +13,7 @@ import urllib.request
 import pytest
 from clients import ask, produce_all, read_all
 from cluster import BINARY, eventually
+from config_support import covers
 from deployment import Deployment, await_cause, await_log, mount, unmount
 
 SUPERSEDED = "is superseded by"
@@ -146,6 +147,7 @@ def test_no_interrupted_start_locks_a_lone_node_out(ending):
         assert read_all(c.bootstrap, "single") == [(0, b"old")]
 
 
+@covers("minikafka.force.registration.over")
 def test_the_refusal_after_a_mistyped_id_says_how_to_keep_either_directory(c):
     controller, real = two_brokers(c)
     real.stop()

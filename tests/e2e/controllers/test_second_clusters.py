@@ -6,6 +6,7 @@ import socket
 import pytest
 from clients import produce_all, read_all
 from cluster import eventually
+from config_support import covers
 from deployment import Deployment, await_cause, await_log, mount, unmount
 from previous_release import LEVEL_1
 
@@ -256,6 +257,7 @@ def test_metadata_that_a_snapshot_replaces_can_be_recovered():
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 def test_a_sole_voter_that_0_3_0_claims_is_not_healthy(c):
     if not LEVEL_1.binary.exists():
         pytest.skip(LEVEL_1.why_missing)
@@ -266,6 +268,7 @@ def test_a_sole_voter_that_0_3_0_claims_is_not_healthy(c):
     assert "older founding (no id yet)" in await_cause(node, "second_cluster")["text"]
 
 
+@covers("minikafka.cluster.copy.name")
 def test_a_named_copy_stays_apart_from_its_running_original(c):
     nodes = [c.add("node", id, c.static(1, 2, 3)) for id in (1, 2, 3)]
     fill(c)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from cluster import BINARY, ROOT, eventually, probe
+from config_support import covers
 from crashes import await_exit, node_process
 from namespaces import in_namespaces
 from runner import minikafka
@@ -56,6 +57,7 @@ def call(path, body=None, method=None, **headers):
         return error.code, error.read().decode()
 
 
+@covers("minikafka.create.topics", "minikafka.initial.brokers.wait.ms")
 @in_namespaces()
 def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, containers):
     # The entry point passes these on as minikafka.create.topics.
@@ -187,9 +189,8 @@ def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch
     children = Path(f"/proc/{entry_point.pid}/task/{entry_point.pid}/children").read_text().split()
     arguments = [Path(f"/proc/{pid}/cmdline").read_text() for pid in children]
     assert len(arguments) == 2
-    assert KEY not in "".join(
-        [*arguments, containers.log("a"), minikafka("container --print", code=None).stdout]
-    )
+    result = minikafka("container --print", code=None)
+    assert KEY not in "".join([*arguments, containers.log("a"), result.stdout]), result
 
 
 def test_a_short_key_is_refused(containers):

@@ -11,7 +11,7 @@ import kafka_tools
 import pytest
 from clients import BROKER, TOPIC, ask, configure, produce_all, read_all, reassign
 from cluster import BINARY, HTTP_ACCESS, Cluster, eventually
-from config_support import restart, small_cluster
+from config_support import covers, restart, small_cluster
 from maintenance import stock_clients
 from runner import minikafka
 
@@ -89,6 +89,7 @@ def throttles(c: Cluster) -> dict[tuple[str, str], str]:
     return found
 
 
+@covers("cordoned.log.dirs")
 def test_a_cordoned_broker_gets_no_new_replicas(c: Cluster) -> None:
     c.create("old", [[4, 1]])
     for value in ("/elsewhere", "*,/elsewhere"):

@@ -15,7 +15,7 @@ from group_support import Group
 
 GZIP, SNAPPY, LZ4, ZSTD = 1, 2, 3, 4
 MIB = 1 << 20
-MESSAGE_TOO_LARGE, INVALID_REQUEST = 10, 42
+UNKNOWN_TOPIC, MESSAGE_TOO_LARGE, INVALID_REQUEST = 3, 10, 42
 
 
 @pytest.fixture(scope="module")
@@ -193,9 +193,20 @@ def test_a_group_that_has_become_expensive_is_served_on_other_threads():
 
 
 def test_repeated_topics_do_not_hold_the_controller(c):
-    request = {"TopicNames": [f"n{n // 2}" for n in range(150_000)], "TimeoutMs": 20000}
-    responses = ask(c.brokers[1], "DeleteTopics", 5, request)["Responses"]
-    assert [it["ErrorCode"] for it in responses] == [INVALID_REQUEST] * 75_000
+    """Names that come twice cost about as much as names that come once. A search for each would be quadratic."""
+    controller = pathlib.Path(f"/proc/{c.controllers[101].pid}")
+    names = [f"n{n}" for n in range(75_000)]
+
+    def ticks_to_refuse(topics, code):
+        before = cpu_ticks(controller)
+        response = ask(c.brokers[1], "DeleteTopics", 5, {"TopicNames": topics, "TimeoutMs": 20000})
+        assert [it["ErrorCode"] for it in response["Responses"]] == [code] * len(names)
+        return cpu_ticks(controller) - before
+
+    once = ticks_to_refuse(names, UNKNOWN_TOPIC)
+    twice = ticks_to_refuse([name for name in names for _ in range(2)], INVALID_REQUEST)
+    # An optimised controller needs only a few ticks, so allow for their rounding.
+    assert twice < 10 * (once + 2)
 
 
 def test_a_small_request_cannot_cause_a_huge_response(c):

@@ -8,6 +8,7 @@ import time
 import pytest
 from clients import BROKER, DELETE, SET, Raw, ask, codec, produce_all, read_all
 from cluster import eventually, probe
+from config_support import covers
 from connections import admitted, must_wait
 from prerequisites import has
 from standalone import Standalone
@@ -73,6 +74,7 @@ def test_max_connections_never_shuts_out_a_follower(dedicated, tmp_path):
         assert all(client.call("ApiVersions", 0)["ErrorCode"] == 0 for client in clients)
 
 
+@covers("max.connections")
 def test_max_connections_follows_dynamic_config(tmp_path):
     with Standalone(tmp_path) as c:
         node = c.add("node", {"max.connections": 2})
