@@ -38,12 +38,8 @@ def test_keys_go_where_librdkafka_sends_them(bootstrap: str, topic: str, name: s
     keys = [None, "", "repeated"] * 20 + (KEYS if name != "random" else [])
     lines = "".join("ours\n" if key is None else f"{key}:ours\n" for key in keys)
     setting = f"-X partitioner={name}" if name else ""
-    assert (
-        "WARN"
-        not in minikafka(
-            f"produce {topic} -K : -X batch.size=0 {setting}", bootstrap=bootstrap, stdin=lines
-        ).stderr
-    )
+    result = minikafka(f"produce {topic} -K : -X batch.size=0 {setting}", bootstrap=bootstrap, stdin=lines)
+    assert "WARN" not in result.stderr, result
     config = {"bootstrap.servers": bootstrap}
     producer = confluent_kafka.Producer(
         config | {"partitioner": name or "murmur2_random", "sticky.partitioning.linger.ms": "0"}
@@ -98,10 +94,8 @@ def test_message_timeout_ms_replaces_the_default_of_produce(bootstrap: str, topi
     minikafka(f"topic create {topic}", bootstrap=bootstrap)
     line = f"produce {topic} -X message.timeout.ms=20000"
     assert "WARN" not in minikafka(line, bootstrap=bootstrap, stdin="a\n").stderr
-    assert (
-        "message.timeout.ms is ignored"
-        in minikafka(f"{line} --timeout 25s", bootstrap=bootstrap, stdin="a\n").stderr
-    )
+    result = minikafka(f"{line} --timeout 25s", bootstrap=bootstrap, stdin="a\n")
+    assert "message.timeout.ms is ignored" in result.stderr, result
 
 
 def test_the_command_line_overrides_a_file_under_either_name(
@@ -113,28 +107,22 @@ def test_the_command_line_overrides_a_file_under_either_name(
     names = ["message.max.bytes", "max.request.size"]
     for in_file, argument in (names, names[::-1]):
         file.write_text(f"{in_file}=1000\n")
-        assert (
-            "max.request.size (1000 bytes)"
-            in minikafka(line, bootstrap=bootstrap, stdin="x" * 2000, code=FAILURE).stderr
-        )
-        assert (
-            "WARN"
-            not in minikafka(f"{line} -X {argument}=9000", bootstrap=bootstrap, stdin="x" * 2000).stderr
-        )
+        result = minikafka(line, bootstrap=bootstrap, stdin="x" * 2000, code=FAILURE)
+        assert "max.request.size (1000 bytes)" in result.stderr, result
+        result = minikafka(f"{line} -X {argument}=9000", bootstrap=bootstrap, stdin="x" * 2000)
+        assert "WARN" not in result.stderr, result
 
 
 def test_commands_work_with_the_file_of_an_application(bootstrap: str, topic: str, tmp_path: Path) -> None:
     file = tmp_path / "client.properties"
     file.write_text("enable.auto.offset.store=false\nauto.offset.reset=smallest\nmessage.max.bytes=1000\n")
     config = f"--command-config {file}"
-    assert (
-        "WARN" not in minikafka(f"topic create {topic} --partitions 1 {config}", bootstrap=bootstrap).stderr
-    )
+    result = minikafka(f"topic create {topic} --partitions 1 {config}", bootstrap=bootstrap)
+    assert "WARN" not in result.stderr, result
     # Kafka's producer does not know the limit.
     lines = "a\nb\nc\n" + "x" * 2000
-    assert not minikafka(
-        f"kafka-console-producer --topic {topic} {config}", bootstrap=bootstrap, stdin=lines
-    ).stderr
+    result = minikafka(f"kafka-console-producer --topic {topic} {config}", bootstrap=bootstrap, stdin=lines)
+    assert not result.stderr, result
 
     consume = f"consume {topic} -g {topic} -c 1 {config}"
     first = minikafka(consume, bootstrap=bootstrap)

@@ -42,7 +42,7 @@ def committed(run):
     return run("group describe NAME -o json")["partitions"][0]["committed_offset"]
 
 
-def test_consume_commits_exactly_what_it_printed(run, topic):
+def test_consume_commits_exactly_what_it_printed(bootstrap, run, topic):
     assert run("consume NAME -g NAME --from beginning -c 1") == "a\n"
     into_full_device = ["sh", "-c", 'exec "$@" >/dev/full', "sh", BINARY]
     flags = ["--topic", topic, "--group", topic, "--bootstrap-server", bootstrap]

@@ -60,10 +60,8 @@ def restart(tmp_path):
 def test_client_file_encodings(node, save):
     flags = ["--bootstrap-server", node.kafka, "--command-config", save("max.request.size=200\n# café\n")]
     assert b"200" in minikafka("produce orders", *flags, stdin=b"x" * 300, code=1).stderr_bytes
-    assert (
-        b"200"
-        in minikafka("kafka-console-producer", "--topic", "orders", *flags, stdin=b"x" * 300).stderr_bytes
-    )
+    result = minikafka("kafka-console-producer", "--topic", "orders", *flags, stdin=b"x" * 300)
+    assert b"200" in result.stderr_bytes, result
 
 
 def test_container_file_encodings(save):
@@ -244,10 +242,8 @@ def test_the_client_file_supplies_the_brokers_unless_a_flag_does(node, tmp_path)
     assert b"orders" in minikafka("topic list", "--command-config", path, "--timeout", "30 s").stdout_bytes
     with Standalone(tmp_path) as cluster:
         other = cluster.add("node")
-        assert (
-            b"orders"
-            not in minikafka("topic list", "--command-config", path, bootstrap=other.kafka).stdout_bytes
-        )
+        result = minikafka("topic list", "--command-config", path, bootstrap=other.kafka)
+        assert b"orders" not in result.stdout_bytes, result
 
 
 @pytest.mark.parametrize("command", ["topic list", "kafka-topics --list"])

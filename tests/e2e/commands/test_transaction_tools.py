@@ -60,10 +60,11 @@ def test_isolation_levels_and_the_dump_tool(c, topic):
     [producer] = rows(c, f"describe --transactional-id {topic}", "ProducerId")
     segment = c.brokers[1].data / f"{topic}-0" / ("0" * 20)
     for command in ("kafka-dump-log.sh --files", "log dump"):
-        assert minikafka(f"{command} {segment}.txnindex").stdout.splitlines()[1:] == [
+        result = minikafka(f"{command} {segment}.txnindex")
+        assert result.stdout.splitlines()[1:] == [
             f"version: 0 producerId: {producer} firstOffset: 0 lastOffset: 1 lastStableOffset: 2",
             f"version: 0 producerId: {producer} firstOffset: 4 lastOffset: 5 lastStableOffset: 6",
-        ]
+        ], result
     log = minikafka(f"kafka-dump-log.sh --deep-iteration --files {segment}.log").stdout
     assert (log.count("endTxnMarker: ABORT"), log.count("endTxnMarker: COMMIT")) == (2, 1)
 

@@ -170,7 +170,5 @@ def test_a_replica_that_is_behind_is_unhealthy_for_all(lag_ms, status):
         lab(c, "stop-fetching", 2)
         produce_all(c.bootstrap, "t", [b"a"], acks=1)
         await_verdicts(c, status, UNHEALTHY, TIMED_OUT)
-        assert (
-            "t-0 has a replica that is not in sync"
-            in minikafka("explain", "--cluster", bootstrap=c.bootstrap, code=None).stdout
-        )
+        result = minikafka("explain", "--cluster", bootstrap=c.bootstrap, code=None)
+        assert "t-0 has a replica that is not in sync" in result.stdout, result

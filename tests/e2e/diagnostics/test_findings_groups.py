@@ -71,10 +71,8 @@ class TestLastingTrouble:
         words = "nearly all the records", "more consumers cannot help", "keys"
         for subject in (f"--group {name}", name):
             await_problem(node.bootstrap, subject, "hot_partition", *words, within=120)
-        assert (
-            "add consumers"
-            not in minikafka(f"explain --group {name}", bootstrap=node.bootstrap).stdout.lower()
-        )
+        result = minikafka(f"explain --group {name}", bootstrap=node.bootstrap)
+        assert "add consumers" not in result.stdout.lower(), result
 
     def test_endless_rebalances(self, node, troubled):
         name, member = troubled["rebalancing"]
@@ -182,9 +180,8 @@ def test_a_consumer_uses_assign(node, members, topic):
     with repeating(lambda: send(client, topic), every=0.5):
         members.start(topic, assign=0).await_lines("committed", 3)
         await_note(node.bootstrap, f"--group {topic}", "commits_without_members", "assign()", "advance")
-        assert (
-            "Start a consumer" not in minikafka(f"explain --group {topic}", bootstrap=node.bootstrap).stdout
-        )
+        result = minikafka(f"explain --group {topic}", bootstrap=node.bootstrap)
+        assert "Start a consumer" not in result.stdout, result
 
 
 def test_a_consumer_uses_assign_beside_a_subscriber(node, members, topic):

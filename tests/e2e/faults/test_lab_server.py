@@ -90,9 +90,8 @@ def test_bad_requests_say_what_is_wrong(c, lab):
         assert text in json.load(response)["error"] and response.status == status
     assert "no node 9" in minikafka("lab kill", 9, "--data-dir", c.data, code=3).stderr
     assert "--leader-of" in minikafka("lab kill", "--data-dir", c.data, code=2).stderr
-    assert (
-        "does not exist" in minikafka("lab kill", "--leader-of", "x:0", "--data-dir", c.data, code=3).stderr
-    )
+    result = minikafka("lab kill", "--leader-of", "x:0", "--data-dir", c.data, code=3)
+    assert "does not exist" in result.stderr, result
 
 
 def test_the_stream_follows_the_logs_and_polling_ends_with_it(c, lab):

@@ -86,13 +86,10 @@ def test_with_a_quorum_writes_time_out_and_are_then_rejected():
             assert (found["outcome"], found["code"], found["error"]) == ("refused", 19, "NOT_ENOUGH_REPLICAS")
             assert "needs 2" in found["text"] and "broker 3" in found["text"]
         explained(leader, "nothing", acks=1)
-        assert (
-            "has 1 in-sync replica" in minikafka(f"explain {TOPIC}", bootstrap=c.bootstrap, code=None).stdout
-        )
-        assert (
-            minikafka(f"explain {TOPIC} -p 0 -o json", bootstrap=c.bootstrap, code=None).json()["cause"]
-            == "isr_too_small"
-        )
+        result = minikafka(f"explain {TOPIC}", bootstrap=c.bootstrap, code=None)
+        assert "has 1 in-sync replica" in result.stdout, result
+        result = minikafka(f"explain {TOPIC} -p 0 -o json", bootstrap=c.bootstrap, code=None)
+        assert result.json()["cause"] == "isr_too_small", result
 
         refusal = events(c, [leader], "refusal")[0]
         assert (refusal["reason"], refusal["isr"], refusal["needed"]) == ("isr_too_small", [1], 2)

@@ -80,13 +80,10 @@ def test_a_cancelled_move_fails_the_waiting_command(c, log):
     with subprocess.Popen(command(c, line), stdout=subprocess.PIPE) as waiting:
         try:
             assert json.loads(waiting.stdout.readline())["reassignments"][0]["replicas"] == [3]
-            assert minikafka("partition reassignments", bootstrap=c.bootstrap).output.startswith(
-                f"{log.name}-0 to 3: "
-            )
-            assert (
-                minikafka(f"partition reassign --topic {log.name} --cancel", bootstrap=c.bootstrap).output
-                == "Cancelled 1 reassignment(s).\n"
-            )
+            result = minikafka("partition reassignments", bootstrap=c.bootstrap)
+            assert result.output.startswith(f"{log.name}-0 to 3: "), result
+            result = minikafka(f"partition reassign --topic {log.name} --cancel", bootstrap=c.bootstrap)
+            assert result.output == "Cancelled 1 reassignment(s).\n", result
             assert waiting.wait(60) == 1
         finally:
             waiting.kill()
@@ -102,33 +99,23 @@ def test_invalid_moves_change_nothing(c, log):
         (f"--file {plan(log, [])}", 2, "cannot be empty"),
         (f"--file {__file__}", 2, "line 1"),
     ]:
-        assert (
-            message
-            in minikafka(f"partition reassign {flags} --throttle 5", bootstrap=c.bootstrap, code=code).output
-        )
+        result = minikafka(f"partition reassign {flags} --throttle 5", bootstrap=c.bootstrap, code=code)
+        assert message in result.output, result
     execute = f"{TOOL} --execute --reassignment-json-file"
-    assert (
-        "factor is changed"
-        in minikafka(
-            f"{execute} {plan(log, [3])} --disallow-replication-factor-change", bootstrap=c.bootstrap, code=1
-        ).output
+    result = minikafka(
+        f"{execute} {plan(log, [3])} --disallow-replication-factor-change", bootstrap=c.bootstrap, code=1
     )
-    assert (
-        "log directories"
-        in minikafka(
-            f"{execute} {plan(log, [3], log_dirs=['/elsewhere'])}", bootstrap=c.bootstrap, code=1
-        ).output
-    )
+    assert "factor is changed" in result.output, result
+    result = minikafka(f"{execute} {plan(log, [3], log_dirs=['/elsewhere'])}", bootstrap=c.bootstrap, code=1)
+    assert "log directories" in result.output, result
     assert_settled(log, [1, 2])
 
 
 def test_the_tool_lists_rethrottles_and_cancels_a_move(c, log):
     tool = f"{TOOL} --reassignment-json-file {plan(log, [3, 2])}"
     minikafka(f"{tool} --execute --throttle 1", bootstrap=c.bootstrap)
-    assert (
-        f"{log.name}-0: replicas: 3,2,1. adding: 3. removing: 1."
-        in minikafka(f"{TOOL} --list", bootstrap=c.bootstrap).output
-    )
+    result = minikafka(f"{TOOL} --list", bootstrap=c.bootstrap)
+    assert f"{log.name}-0: replicas: 3,2,1. adding: 3. removing: 1." in result.output, result
     assert "--additional" in minikafka(f"{tool} --execute --throttle 2", bootstrap=c.bootstrap, code=1).output
     minikafka(f"{tool} --execute --throttle 2 --additional", bootstrap=c.bootstrap)
     assert "still in progress" in minikafka(f"{tool} --verify", bootstrap=c.bootstrap).output

@@ -145,20 +145,14 @@ def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(c, topic, rem
         assert served(node, topic) == set(range(END)) - set(bad)
         restart(node, {})
     blocked(c, topic, 1)
-    assert (
-        f"only eligible replica of {topic}-0"
-        in minikafka("explain --cluster", bootstrap=c.bootstrap, code=None).stdout
+    done = minikafka("explain --cluster", bootstrap=c.bootstrap, code=None)
+    assert f"only eligible replica of {topic}-0" in done.stdout, done
+    done = minikafka(
+        f"consume {topic} --from beginning --max {bad.start} -X fetch.max.bytes=5000",
+        bootstrap=c.bootstrap,
+        code=None,
     )
-    assert (
-        len(
-            minikafka(
-                f"consume {topic} --from beginning --max {bad.start} -X fetch.max.bytes=5000",
-                bootstrap=c.bootstrap,
-                code=None,
-            ).stdout.split()
-        )
-        == bad.start
-    )
+    assert len(done.stdout.split()) == bad.start, done
     if remedy == "unclean":
         assert configure(node, TOPIC, topic, **{UNCLEAN: "true"})[0] == 0
     else:
