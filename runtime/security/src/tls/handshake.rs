@@ -12,6 +12,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::certificate::date;
 use super::restrictions::Restriction;
+use super::system_store::StoreDefect;
 use crate::stream::Stream;
 
 const READ_BUFFER: usize = 64 << 10;
@@ -100,6 +101,11 @@ pub async fn accept(config: Arc<ServerConfig>, tcp: TcpStream) -> Result<Stream,
 /// `trust_setting` says where the trusted CAs of this connection are configured.
 pub(crate) fn explain_rejection(error: &Error, trust_setting: &str) -> String {
     let reason = match error {
+        Error::InvalidCertificate(CertificateError::Other(other))
+            if let Some(defect) = other.0.downcast_ref::<StoreDefect>() =>
+        {
+            format!("{defect}; {}", defect.remedy(trust_setting))
+        }
         Error::InvalidCertificate(problem) => {
             format!("the peer's certificate {}", certificate_problem(problem, trust_setting))
         }

@@ -12,6 +12,7 @@ mod restrictions;
 mod settings;
 mod store;
 mod store_formats;
+mod system_store;
 mod trust;
 mod verifier;
 

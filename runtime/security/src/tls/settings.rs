@@ -18,6 +18,7 @@ use super::certificate::{is_self_issued, is_version_1, parse};
 use super::ecdsa;
 use super::provider::provider;
 use super::store::{Password, Store};
+use super::system_store;
 use super::trust::{Peer, Trust};
 use super::verifier::{ClientVerifier, ServerVerifier};
 use crate::error::SetupError;
@@ -189,9 +190,16 @@ impl TlsSettings {
     /// # Errors
     /// The TLS versions and cipher suites exclude each other.
     pub fn client_config(&self) -> Result<ClientConfig, SetupError> {
-        let system = || Arc::new(Trust::new(rustls_native_certs::load_native_certs().certs));
+        let (trust, store_defect) = match &self.trust {
+            Some(trust) => (trust.clone(), None),
+            None => {
+                let (trust, defect) = system_store::load();
+                (Arc::new(trust), defect)
+            }
+        };
         let verifier = ServerVerifier {
-            trust: self.trust.clone().unwrap_or_else(system),
+            trust,
+            store_defect,
             check_host_name: self.check_host_name,
             use_common_name: self.has_trust(),
         };

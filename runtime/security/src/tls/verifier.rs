@@ -14,11 +14,14 @@ use super::certificate::parse;
 use super::converted::Converted;
 use super::ecdsa::ALGORITHMS;
 use super::name_constraints::common_name_as_host;
+use super::system_store::StoreDefect;
 use super::trust::{Peer, Trust};
 
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     pub(super) trust: Arc<Trust>,
+    /// What is wrong with `trust`, if it is the system's.
+    pub(super) store_defect: Option<StoreDefect>,
     pub(super) check_host_name: bool,
     /// Whether the common name stands in for missing DNS names. It does not with the system's CAs.
     pub(super) use_common_name: bool,
@@ -80,7 +83,12 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(Peer::Server, leaf, intermediates, now)?;
+        self.trust.verify(Peer::Server, leaf, intermediates, now).map_err(|error| {
+            match &self.store_defect {
+                Some(defect) => defect.explain(error),
+                None => error,
+            }
+        })?;
         if self.check_host_name && !(self.use_common_name && matches_common_name(leaf, host)) {
             verify_server_name(&ParsedCertificate::try_from(&parsable(leaf))?, host)?;
         }
