@@ -22,12 +22,12 @@
 #   MINIKAFKA_SESSION_MS, MINIKAFKA_HEARTBEAT_MS, MINIKAFKA_LAG_MS, MINIKAFKA_REBALANCE_SECONDS    timers
 #   MINIKAFKA_FAULTS         false disables /v1/faults on each node's loopback, and the UI's disk and link faults
 #   MINIKAFKA_UI_PORT        the port of the web UI (9442), which is always published on 127.0.0.1
+#   MINIKAFKA_PROFILE        dev builds an unoptimised image, minikafka:latestdev: sooner done, slower to run
 #   MINIKAFKA_IMAGE, MINIKAFKA_DOCKERFILE, RUST_IMAGE, BASE_IMAGE    image name and build inputs
 
-x-node: &node
-  image: ${MINIKAFKA_IMAGE:-minikafka:latest}
-  # One service builds or pulls the image for all.
-  pull_policy: never
+x-container: &container
+  # The suffix keeps an unoptimised image from replacing the optimised one. Compose 1.29 cannot nest variables.
+  image: ${MINIKAFKA_IMAGE:-minikafka:latest}${MINIKAFKA_PROFILE:-}
   # A killed node stays down, so that the failure can be observed.
   restart: "no"
   # A controlled shutdown moves leadership first, which can take longer than the default 10 s.
@@ -42,6 +42,11 @@ x-node: &node
   logging:
     driver: json-file
     options: {max-size: 20m, max-file: "3"}
+
+# controller1 builds or pulls the image for all other services.
+x-node: &node
+  <<: *container
+  pull_policy: never
 
 # Settings of all nodes. KAFKA_FOO_BAR sets foo.bar; other keys keep the image's defaults.
 x-cluster: &cluster
@@ -77,11 +82,11 @@ x-broker: &broker
 
 services:
   controller1:
-    <<: *node
+    <<: *container
     container_name: ${MINIKAFKA_PREFIX:-}controller1
     hostname: controller1
     # Only this service builds the image, or without --build pulls MINIKAFKA_IMAGE.
-    pull_policy: if_not_present
+    # It has the default pull_policy, for which Podman and Compose 1.29 have no name in common.
     build:
       context: .
       dockerfile: ${MINIKAFKA_DOCKERFILE:-Dockerfile}
@@ -89,6 +94,7 @@ services:
       args:
         RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
         BASE_IMAGE: ${BASE_IMAGE:-debian:bookworm-slim}
+        MINIKAFKA_PROFILE: ${MINIKAFKA_PROFILE:-}
     environment:
       <<: *cluster
       KAFKA_PROCESS_ROLES: controller
