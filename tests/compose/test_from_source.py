@@ -44,7 +44,7 @@ def test_the_readmes_commands_work_with_either_build(profile, ending, tmp_path):
 
 
 def test_the_slim_image(tmp_path):
-    """After the unoptimised build above, this compiles nothing."""
+    """Unoptimised, to reuse the layers of the build above."""
     arguments = [f"{name}={os.environ[name]}" for name in ("RUST_IMAGE", "BASE_IMAGE")]
     flags = [f"--build-arg={argument}" for argument in [*arguments, "MINIKAFKA_PROFILE=dev"]]
     image = f"{IMAGE}-slim"
