@@ -184,7 +184,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const IO_LIBRARIES: &[&str] =
     &["tokio", "tonic", "axum", "hyper", "socket2", "rustix", "libc", "tracing", "parking_lot"];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the root of the workspace").to_owned()
 }
 
@@ -277,7 +277,7 @@ fn sans_io_crates_use_no_io_libraries() {
     }
 }
 
-fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
+pub(crate) fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
