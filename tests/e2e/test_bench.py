@@ -42,7 +42,7 @@ def test_a_warm_up_lasts_until_retention_deletes():
 @pytest.mark.cpu_bound
 def test_a_measurement_that_is_broken_off_leaves_nothing_behind(tmp_path):
     running = subprocess.Popen([BINARY, "bench", "failover"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, env={**os.environ, "TMPDIR": str(tmp_path)})
-    assert "1 of 20" in running.stderr.readline()
+    assert "1 of 20" in next(line for line in running.stderr if "unoptimised" not in line)
     [folder] = tmp_path.iterdir()
     running.terminate()
     assert running.wait(60) == 130
@@ -61,6 +61,8 @@ def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     assert even["figures"]["steady_latency_ms"]["p50"]["median"] >= 30
     assert [advice["threads"] for advice in found["recommendations"]] == [2, 2]
     assert "hold no partition" in page.read_text() and "<svg" in page.read_text()
+    is_unoptimised = "unoptimised" in subprocess.check_output([BINARY, "--version"], text=True)
+    assert found["machine"].get("unoptimised", False) == is_unoptimised == ("from an unoptimised build" in page.read_text())
 
 
 @pytest.mark.cpu_bound

@@ -293,6 +293,7 @@ def machine(version: str) -> dict[str, Any]:
         "kernel": os.uname().release,
         "version": version.split()[1],
         "commit": commit and commit[1],
+        "unoptimised": "unoptimised" in version,
         "at": time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime()),
     }
 

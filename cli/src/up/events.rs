@@ -7,9 +7,13 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use minikafka_cluster::{Error, HOST, Node, OAUTH_CLIENT_FILES, Shape, ui_address_file};
+use minikafka_node::IS_UNOPTIMISED;
 use serde::Serialize;
 
 use crate::shell::quoted;
+
+const UNOPTIMISED_LINE: &str =
+    "this build is unoptimised; for speed, use `cargo run --release -p minikafka-cli -- up`\n";
 
 /// Replaces standard output once the supervisor has detached.
 static LOG: Mutex<Option<(PathBuf, File)>> = Mutex::new(None);
@@ -128,10 +132,16 @@ impl Event<'_> {
 
 fn to_text(event: &Event<'_>) -> String {
     match event {
-        Event::Starting { cluster_id, shape, data, .. } => format!(
-            "minikafka cluster {cluster_id}: {shape}\ndata in {}\nwaiting for the nodes to become ready ...",
-            data.display()
-        ),
+        Event::Starting { cluster_id, shape, data, .. } => {
+            let build = if IS_UNOPTIMISED { UNOPTIMISED_LINE } else { "" };
+            format!(
+                "minikafka cluster {cluster_id}: {shape}\n\
+                 {build}\
+                 data in {}\n\
+                 waiting for the nodes to become ready ...",
+                data.display()
+            )
+        }
         Event::Waiting { role, id, because } => {
             let prefix = format!("{role} {id}: ");
             format!("  {prefix}{}", because.join("; ").trim_start_matches(&prefix))

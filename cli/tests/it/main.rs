@@ -6,4 +6,5 @@ mod local_cluster;
 mod log_dump;
 mod metadata_dump;
 mod notices;
+mod unoptimised;
 mod usage;

@@ -16,9 +16,10 @@ fn the_version_names_the_commit_and_the_newest_data_format() {
     let newest = table.take_while(|line| line.starts_with('|')).last().expect("the table of versions");
     let format = newest.split('|').nth(1).expect("a first column").trim();
     let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("MINIKAFKA_BUILT_FROM"));
+    let build = if cfg!(debug_assertions) { " unoptimised" } else { "" };
     assert_eq!(
         String::from_utf8_lossy(&minikafka(&["--version"]).stdout),
-        format!("minikafka {version} (commit {commit}, data format {format})\n")
+        format!("minikafka {version} (commit {commit}, data format {format}){build}\n")
     );
 }
 

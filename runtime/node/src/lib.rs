@@ -82,7 +82,7 @@ pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use transport::{OtherHost, Transport};
-pub use version::{ClusterVersions, NodeVersion, print_version_or_help, version};
+pub use version::{ClusterVersions, IS_UNOPTIMISED, NodeVersion, print_version_or_help, version};
 pub use volume::VolumeSpace;
 pub use warning_limiter::WarningLimiter;
 

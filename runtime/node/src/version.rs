@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The newest data format in `docs/internals/formats.md`.
 const DATA_FORMAT: u32 = 9;
 
+/// Whether this is a build like that of `cargo run` without `--release`, which is several times slower.
+pub const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
+
 /// One node in the response to a `versions` query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVersion {
@@ -35,7 +38,8 @@ pub struct ClusterVersions {
 /// Returns what `--version` prints after the program's name.
 pub fn version(commit: Option<&str>) -> String {
     let commit = commit.filter(|commit| !commit.is_empty()).unwrap_or("unknown");
-    format!("{} (commit {commit}, data format {DATA_FORMAT})", env!("CARGO_PKG_VERSION"))
+    let build = if IS_UNOPTIMISED { " unoptimised" } else { "" };
+    format!("{} (commit {commit}, data format {DATA_FORMAT}){build}", env!("CARGO_PKG_VERSION"))
 }
 
 /// Handles `--version` or `--help` as the first argument of a standalone binary, and returns whether it did.

@@ -29,7 +29,8 @@ mod topic;
 mod transactions;
 mod warmup;
 
-use minikafka_command::Outcome;
+use minikafka_command::{Outcome, errln};
+use minikafka_node::IS_UNOPTIMISED;
 
 pub use args::Bench;
 pub use consume::{READ_COLUMNS, ReadTotals, read_each};
@@ -38,6 +39,28 @@ pub use produce::{MIB, payloads, progress_line};
 
 /// Runs a benchmark and prints its results.
 pub fn run(args: &Bench) -> Outcome {
+    // A report measures nothing: each of its results says which build did.
+    let measures_unoptimised = IS_UNOPTIMISED && !matches!(args, Bench::Report(_));
+    if measures_unoptimised {
+        warn_unoptimised();
+    }
+    dispatch(args)?;
+
+    // The first warning has scrolled away. After a failure, the error stays last, where scripts look for it.
+    if measures_unoptimised {
+        warn_unoptimised();
+    }
+    Ok(())
+}
+
+fn warn_unoptimised() {
+    errln!(
+        "warning: this build is unoptimised, so its figures and advice are misleading. \
+         Measure with `cargo run --release -p minikafka-cli -- bench ...`"
+    );
+}
+
+fn dispatch(args: &Bench) -> Outcome {
     match args {
         Bench::Produce(args) => produce::produce(args),
         Bench::Consume(args) => consume::consume(args)

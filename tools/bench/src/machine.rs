@@ -1,9 +1,13 @@
 //! Describes the machine that a benchmark ran on, and its command.
 
-use minikafka_node::platform;
+use minikafka_node::{IS_UNOPTIMISED, platform};
 use serde::{Deserialize, Serialize};
 
 use crate::table::optional;
+
+/// Opens each page that shows such a result.
+pub(crate) const UNOPTIMISED_NOTICE: &str =
+    "Results from an unoptimised build are misleading. Measure them again with a release build.";
 
 /// Where, when and with which build a result was measured.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -15,6 +19,8 @@ pub(crate) struct Machine {
     kernel: String,
     version: String,
     commit: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unoptimised: bool,
     pub(crate) stolen_percent: Option<f64>,
     /// The end of the benchmark, in UTC.
     at: String,
@@ -25,9 +31,12 @@ impl Machine {
     pub(crate) fn setup(&self) -> String {
         let Machine { cores, kernel, version, .. } = self;
         let commit = self.commit.as_ref().map(|commit| format!(" (commit {commit})")).unwrap_or_default();
+        let build = if self.unoptimised { ", unoptimised," } else { "" };
         let processor = self.processor.as_deref().unwrap_or("an unknown processor");
         let memory = optional(self.memory_gib, 0);
-        format!("minikafka {version}{commit} on {processor}, {cores} cores, {memory} GiB, kernel {kernel}")
+        format!(
+            "minikafka {version}{commit}{build} on {processor}, {cores} cores, {memory} GiB, kernel {kernel}"
+        )
     }
 
     pub(crate) fn date(&self) -> &str {
@@ -71,6 +80,7 @@ pub(crate) fn describe(watch: CpuBaseline) -> Machine {
         kernel: machine.kernel.unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         commit: commit(),
+        unoptimised: IS_UNOPTIMISED,
         stolen_percent: Some(watch.stolen_percent()),
         at: minikafka_node::log_time(std::time::SystemTime::now()),
     }

@@ -241,11 +241,14 @@ pub(crate) struct Runs<'a> {
     bench: &'static str,
     runs: &'a [Metrics],
     spread: Spread,
+    /// Describes the client only: the brokers may be any build, or Apache Kafka.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    unoptimised: bool,
 }
 
 impl<'a> Runs<'a> {
     pub(crate) fn new(bench: &'static str, runs: &'a [Metrics]) -> Self {
-        Runs { schema: 1, bench, runs, spread: Spread::of(runs) }
+        Runs { schema: 1, bench, runs, spread: Spread::of(runs), unoptimised: minikafka_node::IS_UNOPTIMISED }
     }
 }
 

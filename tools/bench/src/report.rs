@@ -9,7 +9,7 @@ use serde::de::Error as _;
 use serde_json::from_str;
 
 use crate::args::Report;
-use crate::machine::Machine;
+use crate::machine::{Machine, UNOPTIMISED_NOTICE};
 use crate::table::{Entry, Table};
 use crate::{chart, compare, failover, fetchers, groups, scripts, transactions};
 
@@ -162,6 +162,17 @@ impl Page {
         setups.pop_first()?.filter(|_| setups.is_empty())
     }
 
+    /// A paragraph that names the results of an unoptimised build, if there are any.
+    fn unoptimised_notice(&self) -> String {
+        let is_unoptimised = |header: &&Header| header.machine.as_ref().is_some_and(|it| it.unoptimised);
+        let kinds: BTreeSet<&str> =
+            self.headers.iter().filter(is_unoptimised).map(|header| header.bench.as_str()).collect();
+        if kinds.is_empty() {
+            return String::new();
+        }
+        format!("**{UNOPTIMISED_NOTICE}** That concerns: {}.\n\n", Vec::from_iter(kinds).join(", "))
+    }
+
     fn markdown(mut self) -> String {
         if !self.failover.is_empty() {
             self.sections.push(failover::markdown(&self.failover));
@@ -186,7 +197,8 @@ impl Page {
             rows: self.headers.iter().filter_map(row).collect(),
         };
         format!(
-            "# Performance\n\n{}{}{HEAD}\n{}\n{COMMANDS}\n{}",
+            "# Performance\n\n{}{}{}{HEAD}\n{}\n{COMMANDS}\n{}",
+            self.unoptimised_notice(),
             self.summary,
             shared
                 .map(|setup| format!("{scope} figures were measured with\n{setup}.\n\n"))

@@ -7,6 +7,7 @@ use super::advice::{agree, by_system, steady_text};
 use super::results::{CellResult, Results, SlowSource};
 use crate::args::System;
 use crate::chart::{Chart, Curve, Line, Point, escape};
+use crate::machine::UNOPTIMISED_NOTICE;
 use crate::paired::Summary;
 use crate::table::optional;
 
@@ -38,11 +39,14 @@ pub(crate) fn page(report: &Results) -> String {
         );
     }
     let machine = &report.machine;
+    let notice =
+        if machine.unoptimised { format!("<p><b>{UNOPTIMISED_NOTICE}</b></p>") } else { String::new() };
     format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>How many fetcher \
-         threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1><p><b>Rule of thumb:</b> \
-         add threads while the follower waits for the network, and stop when the CPU is busy. Each thread has \
+         threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1>{notice}\
+         <p><b>Rule of thumb:</b> add threads while the follower waits for the network, and stop when the \
+         CPU is busy. Each thread has \
          one fetch in flight, unless minikafka.replica.fetch.max.in.flight allows more, so</p><p class=\"law\">rate \
          &le; threads with partitions &times; fetches in flight &times; response size / \
          (round trip + service time)</p><p>The longer the round trip and the smaller the responses, the more \
