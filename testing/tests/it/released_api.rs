@@ -1,4 +1,4 @@
-//! Programs written against the client and testing APIs of every release, from def44c5 to 45383b7.
+//! Programs written against the client and testing APIs of every release, from def44c5 to fa26557.
 //!
 //! This file is frozen: if it stops compiling or passing, fix the library. The struct literals and matches
 //! are exhaustive on purpose, because a new field or variant would break users too.
@@ -6,6 +6,7 @@
 mod fdf76a1;
 mod v0_3_0;
 mod v0_4_0;
+mod v0_5_0;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

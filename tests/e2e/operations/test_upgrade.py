@@ -27,10 +27,10 @@ from upgrade_fixture import (
 )
 
 # The name of each pair of archives, and its format version.
-RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6, "release-0.4.0": 8}
+RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6, "release-0.4.0": 8, "release-0.5.0": 9}
 ARCHIVES = {f"format-{version}": version for version in range(1, 10)} | RELEASES
-# A release's archives have all that those of its format have.
-COVERED_BY_A_RELEASE = {f"format-{version}" for version in RELEASES.values()}
+# A release's archives have all that those of its format have, except for the superseded logs of format 9.
+COVERED_BY_A_RELEASE = {"format-5", "format-6", "format-8"}
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
