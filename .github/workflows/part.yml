@@ -51,12 +51,11 @@ jobs:
         with:
           key: ${{ inputs.part }}
           cache-on-failure: true
-      - id: releases
-        if: inputs.part != 'gate'
-        uses: actions/cache/restore@v5
+      - if: inputs.part == 'upgrades' || inputs.part == 'kubernetes'
+        uses: actions/cache@v5
         with:
-          path: target/releases
-          key: releases-${{ runner.arch }}-${{ hashFiles('tests/harness/previous_release.py') }}
+          path: ~/.cache/minikafka/releases
+          key: releases-${{ inputs.part }}-${{ runner.arch }}-${{ hashFiles('tests/harness/previous_release.py') }}
 
       # The runner mounts its own engine's socket, but the tests could not reach that engine's ports or share files
       # with it. With no engine at DOCKER_HOST, they start their own. In `env`, it would redirect the runner too.
@@ -64,14 +63,6 @@ jobs:
         env:
           PART: ${{ inputs.part }}
 
-      # This cannot wait for the end of the job, when rust-cache deletes all but the dependencies from `target`.
-      - if: >-
-          !cancelled() && steps.releases.outcome == 'success' && steps.releases.outputs.cache-hit != 'true'
-          && hashFiles('target/releases/*/minikafka') != ''
-        uses: actions/cache/save@v5
-        with:
-          path: target/releases
-          key: ${{ steps.releases.outputs.cache-primary-key }}
       - if: failure()
         uses: actions/upload-artifact@v7
         with:

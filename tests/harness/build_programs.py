@@ -12,7 +12,6 @@ import check_apps
 import check_frameworks
 import kafka_cluster
 import kafka_tools
-import previous_release
 import programs
 import run_examples
 import schedule_runner
@@ -23,6 +22,10 @@ def main():
     if sys.argv[1:] == ["servers"]:
         any_cluster.install("kraft")
         any_cluster.install("zookeeper")
+        return
+    if sys.argv[1:] == ["kafka-tools"]:
+        if has("mvn") and has("java"):
+            kafka_tools.install()
         return
     if has("mvn") and has("java"):
         apicurio.install()
@@ -50,7 +53,6 @@ def main():
         check_frameworks.build_nestjs()
         run_examples.node()
     check_frameworks.build_python()
-    previous_release.build()
 
 
 if __name__ == "__main__":

@@ -13,10 +13,6 @@ FEATURE = "minikafka.version"
 HIGHEST = 2
 
 
-def run(c, *words):
-    return minikafka(*words, bootstrap=c.bootstrap, code=None)
-
-
 def level(c):
     features = minikafka("features -o json", bootstrap=c.bootstrap, code=None).json()["features"]
     return sum(it["level"] for it in features if it["name"] == FEATURE)

@@ -38,6 +38,7 @@ OPTIONAL = {
         "promtool": "the tests of the alerts",
         "systemd-analyze": "the check of the systemd unit",
     },
+    "upgrades": dict.fromkeys(["java", "mvn"], "the upgrade with Kafka's tools"),
     "kubernetes": dict.fromkeys(
         ["root", "Kubernetes", "containerd", "CNI plugins", "curl", "ip", "iptables", "openssl"],
         "the tests of the Helm chart",
@@ -92,6 +93,8 @@ def has_ipv6():
 
 def main(steps):
     """Prints one line for each tool that is missing. Fails if nothing may be skipped."""
+    # The shards slow-1, slow-2 and so on need the same tools.
+    steps = dict.fromkeys("slow" if step.startswith("slow-") else step for step in steps)
     missing = [
         (step, tool, skipped)
         for step in steps

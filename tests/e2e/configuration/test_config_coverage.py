@@ -11,13 +11,6 @@ import test_config_topics
 from cluster import ROOT
 
 TEST_FILES = {it.name: it for it in (ROOT / "tests/e2e").rglob("test_*.py")}
-# The keys whose tests do not declare them with @covers.
-ELSEWHERE = {
-    "minikafka.auto.finalize.enable": (
-        "test_rolling_upgrade.py",
-        "test_finalizing_needs_every_node_and_cannot_be_undone",
-    ),
-}
 
 
 def working_keys():
@@ -37,9 +30,7 @@ def test_every_working_key_has_a_test():
         test for it in files for name, test in runpy.run_path(str(it)).items() if name.startswith("test_")
     ]
     covered = {key for test in tests for key in getattr(test, "config_keys", ())}
-    for key, (file, name) in ELSEWHERE.items():
-        assert name in runpy.run_path(str(TEST_FILES[file])), f"{key} has lost its test"
-    assert set(working_keys()) == covered | set(ELSEWHERE)
+    assert set(working_keys()) == covered
 
 
 def test_the_tables_have_every_enumerated_value():

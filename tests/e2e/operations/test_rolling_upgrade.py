@@ -1,6 +1,5 @@
 """The procedure in docs/operating/upgrade.md, with nodes of earlier releases."""
 
-import json
 import shutil
 import subprocess
 
@@ -10,9 +9,11 @@ import pytest
 from cases_share import ACCEPT, results
 from clients import ask, produce_all, read_all
 from cluster import BINARY, Cluster, eventually
+from config_support import covers
 from deployment import mount, unmount
-from maintenance import FEATURE, HIGHEST, level, run, stock_clients
-from previous_release import LEVEL_0, LEVEL_1, PREVIOUS
+from maintenance import FEATURE, HIGHEST, level, stock_clients
+from previous_release import FORMAT_8, LEVEL_0, LEVEL_1, PREVIOUS
+from runner import FAILURE, minikafka
 from upgrade_fixture import (
     FIXTURES,
     QUOTA_ENTITY,
@@ -22,7 +23,7 @@ from upgrade_fixture import (
     fill_share_updates,
 )
 
-FINALIZE = ("features", f"{FEATURE}={HIGHEST}")
+FINALIZE = f"features {FEATURE}={HIGHEST}"
 UNSUPPORTED_VERSION = 35
 CONFIG = {
     "broker.heartbeat.interval.ms": 300,
@@ -48,7 +49,7 @@ def await_versions(c, exceptions):
     """Waits until `cluster info` shows the highest level for all nodes but the given ones."""
 
     def shows_them():
-        nodes = json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["nodes"]
+        nodes = minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]["nodes"]
         assert {it["node"]: it["max_level"] for it in nodes if it["max_level"] != HIGHEST} == exceptions
         return len(nodes) == 6
 
@@ -57,7 +58,7 @@ def await_versions(c, exceptions):
 
 def await_refusal(c, reason):
     def is_refused():
-        done = run(c, *FINALIZE)
+        done = minikafka(FINALIZE, bootstrap=c.bootstrap, code=None)
         if done.returncode == 0:
             pytest.fail(f"finalized although {reason}")
         assert reason in done.stderr
@@ -67,7 +68,7 @@ def await_refusal(c, reason):
 
 
 def finalize(c):
-    eventually("finalizing succeeds", lambda: run(c, *FINALIZE).returncode == 0, 30)
+    eventually("finalizing succeeds", lambda: minikafka(FINALIZE, bootstrap=c.bootstrap), 30)
     barrier.await_metadata(c)
     assert level(c) == HIGHEST
 
@@ -93,6 +94,7 @@ def accept_two_jobs(c):
         assert [it["ErrorCode"] for it in results(member.acknowledge((offset, offset, ACCEPT)))] == [0]
 
 
+@covers("minikafka.auto.finalize.enable")
 def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / "release-0.2.0-stopped.tar.gz", "-C", tmp_path], check=True)
     with Cluster(data=tmp_path, config={"minikafka.auto.finalize.enable": "false"}) as c:
@@ -103,10 +105,12 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
         await_versions(c, {"broker 3": None, "controller 103": None})
         await_refusal(c, "Controller 103 is down or has not reported yet. Broker 3 is down")
         restart(c, dict.fromkeys(down, BINARY))
-        assert f"Finalize {FEATURE}=1 first" in run(c, "features", "kraft.version=1").stderr
+        refused = minikafka("features kraft.version=1", bootstrap=c.bootstrap, code=FAILURE)
+        assert f"Finalize {FEATURE}=1 first" in refused.stderr
         finalize(c)
         for flags in ([], ["--downgrade"]):
-            assert "cannot be lowered" in run(c, "features", f"{FEATURE}=0", *flags).stderr
+            refused = minikafka(f"features {FEATURE}=0", *flags, bootstrap=c.bootstrap, code=FAILURE)
+            assert "cannot be lowered" in refused.stderr
 
 
 @pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
@@ -120,26 +124,28 @@ def test_up_says_once_that_it_finalizes_old_data(tmp_path, release):
 
 def test_a_new_cluster_has_the_highest_level():
     with Cluster("--combined", config={"minikafka.auto.finalize.enable": "false"}) as c:
-        assert run(c, "features", f"{FEATURE}=1").stdout == f"{FEATURE} is at level {HIGHEST}\n"
+        printed = minikafka(f"features {FEATURE}=1", bootstrap=c.bootstrap).stdout
+        assert printed == f"{FEATURE} is at level {HIGHEST}\n"
         assert level(c) == HIGHEST
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
 def test_a_cluster_of_0_3_0_gets_its_id_when_it_is_finalized(layout):
     previous = binary_of(LEVEL_1)
     with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
 
         def founding():
-            return json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["founding"]
+            return minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]["founding"]
 
         rollbacks = [(node, it) for node in (c.nodes[0], c.nodes[-1]) for it in (previous, BINARY)]
         for node, binary in [(node, BINARY) for node in c.nodes] + rollbacks:
-            assert run(c, "wait", "safe-to-stop", "--at", node.http, "--lease").returncode == 0
+            minikafka("wait safe-to-stop --at", node.http, "--lease", bootstrap=c.bootstrap)
             restart(c, {node: binary})
             advance()
         assert founding() is None
-        assert run(c, *FINALIZE).returncode == 0
+        minikafka(FINALIZE, bootstrap=c.bootstrap)
 
         id = eventually("the id", founding, 30)
         files = [node.data / "minikafka-used-ids" for node in c.brokers.values()]
@@ -151,6 +157,7 @@ def test_a_cluster_of_0_3_0_gets_its_id_when_it_is_finalized(layout):
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
 @pytest.mark.parametrize(("release", "its_level"), [(LEVEL_1, 1), (PREVIOUS, 2)], ids=["0.3.0", "previous"])
 def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout):
@@ -161,14 +168,14 @@ def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout)
         assert fill_share_updates(c)
 
         def replace(node, binary):
-            assert run(c, "wait", "safe-to-stop", str(node.id)).returncode == 0
+            minikafka("wait safe-to-stop", str(node.id), bootstrap=c.bootstrap)
             restart(c, {node: binary})
-            assert run(c, "wait", "healthy").returncode == 0
+            minikafka("wait healthy", bootstrap=c.bootstrap)
             advance()
             accept_two_jobs(c)
 
         def not_upgraded():
-            nodes = json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["nodes"]
+            nodes = minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]["nodes"]
             assert len(nodes) == 6 and all(it["release"] for it in nodes), nodes
             return [it["node"] for it in nodes if it["release"] == release.version]
 
@@ -187,6 +194,7 @@ def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout)
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
 def test_clients_lose_nothing_in_an_upgrade_with_a_rollback(old, layout):
     with Cluster(*layout, config=CONFIG, binary=old) as c, stock_clients(c) as advance:
@@ -199,7 +207,7 @@ def test_clients_lose_nothing_in_an_upgrade_with_a_rollback(old, layout):
             accept_two_jobs(c)
 
         for node in c.nodes:
-            assert run(c, *FINALIZE).returncode != 0
+            minikafka(FINALIZE, bootstrap=c.bootstrap, code=FAILURE)
             replace(node, BINARY)
         await_versions(c, {})
         for node in dict.fromkeys([c.nodes[0], c.brokers[1]]):
@@ -221,6 +229,7 @@ def test_clients_lose_nothing_in_an_upgrade_with_a_rollback(old, layout):
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 def test_all_nodes_can_be_rolled_back_only_before_finalizing(old):
     with Cluster(config=CONFIG, binary=old) as c:
         c.create("jobs", [[1, 2, 3]])
@@ -262,6 +271,7 @@ def test_all_nodes_can_be_rolled_back_only_before_finalizing(old):
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 def test_a_new_cluster_with_an_old_voter_waits_for_kafkas_tool(old):
     with Cluster("--combined", config=CONFIG) as c:
         for node in c.nodes:
@@ -273,22 +283,25 @@ def test_a_new_cluster_with_an_old_voter_waits_for_kafkas_tool(old):
             config.write("controller.quorum.election.backoff.max.ms=20000\n")
         restart(c, {c.brokers[1]: BINARY, c.brokers[2]: BINARY, c.brokers[3]: old})
         with stock_clients(c):
-            assert run(c, *FINALIZE).returncode != 0
+            minikafka(FINALIZE, bootstrap=c.bootstrap, code=FAILURE)
             restart(c, {c.brokers[3]: BINARY})
         assert level(c) == 0
-        eventually("all have reported", lambda: run(c, *FINALIZE, "--validate-only").returncode == 0, 30)
+        eventually(
+            "all have reported", lambda: minikafka(FINALIZE, "--validate-only", bootstrap=c.bootstrap), 30
+        )
 
         def tool(*words):
             return kafka_tools.tool("kafka-features.sh", "--bootstrap-server", c.bootstrap, *words).stdout
 
-        assert f"{FEATURE} was upgraded to {HIGHEST}." in tool("upgrade", "--feature", FINALIZE[1])
+        assert f"{FEATURE} was upgraded to {HIGHEST}." in tool("upgrade", "--feature", f"{FEATURE}={HIGHEST}")
         [row] = [line for line in tool("describe").splitlines() if FEATURE in line]
         assert f"FinalizedVersionLevel: {HIGHEST} " in row
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 def test_a_former_directory_that_0_4_0_has_recorded_erases_nothing_after_the_upgrade():
-    previous = binary_of(PREVIOUS)
+    previous = binary_of(FORMAT_8)
     with Cluster(config=CONFIG, binary=previous) as c:
         broker = c.brokers[3]
         c.create("t", [[1, 2, 3]], min_insync_replicas=1)

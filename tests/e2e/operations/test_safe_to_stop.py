@@ -96,6 +96,7 @@ def test_it_waits_for_a_follower_that_lags_or_has_restarted() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.upgrade
 def test_one_upgraded_broker_is_enough() -> None:
     if not LEVEL_0.binary.exists():
         pytest.skip(LEVEL_0.why_missing)
