@@ -10,12 +10,13 @@ from namespaces import in_namespaces
 
 # No test compiles or downloads, so these use what tests/run has built and installed.
 PREPARED = {
-    "cargo run --release -- up --lab": "minikafka up --lab --detach",
-    "cargo install --locked --path cli": "minikafka --version",
+    "cargo run -- up --lab": "minikafka up --lab --detach",
+    "cargo build": "minikafka --version",
     "python3 -m venv .venv && .venv/bin/pip install -q confluent-kafka": f"ln -s '{sys.prefix}' .venv",
 }
-# The first two are the tests. tests/compose/test_readme.py and tests/e2e/any_kafka run the others.
-ELSEWHERE = ("cargo test --workspace", "tests/run", "docker compose ", "minikafka explain orders -b")
+RELEASE_BUILD = "cargo run --release -p minikafka-cli --"
+# The first is the tests. tests/compose/test_readme.py and tests/e2e/any_kafka run the others.
+ELSEWHERE = ("cargo test --workspace", "docker compose ", "minikafka explain orders -b")
 
 
 @pytest.mark.parametrize(
@@ -30,7 +31,7 @@ def test_the_commands_work_in_order(request, tmp_path, page):
     assert any(shown for _, shown in steps)
     try:
         for command, shown in steps:
-            result = run_in(tmp_path, PREPARED.get(command, command))
+            result = run_in(tmp_path, PREPARED.get(command, command).replace(RELEASE_BUILD, "minikafka"))
             # Beside other tests the benchmark may rightly refuse to advise.
             if "no advice, because other programs" in result.stdout:
                 shown = re.sub(r"use num\S+", "no advice", shown)
