@@ -8,12 +8,15 @@ import uuid
 from decimal import Decimal
 
 from google.protobuf.descriptor import FieldDescriptor
+from reference_codecs import avro_bytes, record_of
 
 NAMES = ["a", "b", "map", "string", "long"]
 TEXTS = ["", "A", "B", "AB", "2", "0.50", "NaN", "1970-01-02", "é\n\0", "北京😀", str(uuid.UUID(int=7))]
 FLOATS = [0.0, 1.0, 0.1, -2.5, 1e-45, math.inf]
 # The first is rounded wrongly by way of a double, and Google's JSON parser for Python refuses the second.
 EDGE_FLOATS = [7.038530691851209e-26, 3.4028234663852886e38, -0.0, math.nan]
+# The codec's own tests have fastavro's records for these seeds.
+RECORDED_AVRO_SEEDS = range(3)
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
@@ -91,6 +94,15 @@ class AvroGenerator:
         return {"type": kind, "values": inner}, lambda rng: {
             it: draw(rng) for it in sorted(rng.sample(NAMES, rng.randint(0, 2)))
         }
+
+
+def avro_records(rng):
+    """Returns the schema of a record named Root, and the bytes of 50 values."""
+    generator = AvroGenerator(rng)
+    fields = {f"f{number}": generator.any(3) for number in range(40)}
+    schema = record_of("Root", **{name: schema for name, (schema, _) in fields.items()})
+    values = [{name: draw(rng) for name, (_, draw) in fields.items()} for _ in range(50)]
+    return schema, [avro_bytes(schema, it) for it in values]
 
 
 PROTO_KEYS = [

@@ -3,24 +3,21 @@
 import base64
 import json
 import struct
-import subprocess
 from pathlib import Path
 from typing import Any
 
-from cluster import BINARY, Cluster
+from cluster import Cluster
+from runner import Result, minikafka
 from web_console import write
 
 SMALL = ["--brokers", "1", "--controllers", "1"]
 
 
-def run(c: Cluster, *words: str, stdin: str = "", code: int = 0) -> subprocess.CompletedProcess[str]:
-    command = [BINARY, *words, "-b", c.bootstrap]
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == code, done.stderr
-    return done
+def run(c: Cluster, *words: str, stdin: str = "", code: int = 0) -> Result:
+    return minikafka("", *words, bootstrap=c.bootstrap, stdin=stdin, code=code)
 
 
-def consume(c: Cluster, topic: str, *flags: str) -> subprocess.CompletedProcess[str]:
+def consume(c: Cluster, topic: str, *flags: str) -> Result:
     return run(c, "consume", topic, "--from=beginning", "--to=end", *flags)
 
 

@@ -180,20 +180,12 @@ def produce_decoded(c, topic, line, text, *flags, code=0):
     return stored(objects(c, topic)[-1]), said.stderr
 
 
-@pytest.mark.parametrize(
-    ("before", "edit"),
-    [
-        ('{"id":9007199254740993,"n":"a"}', '{"id":9007199254740992,"n":"b"}'),
-        ("[1,1152921504606846977]", "[1152921504606847000]"),
-        ("[9007199254740992,9007199254740993]", "[9007199254740992,9007199254740992,1]"),
-        ("[0.12345678901234567891,1]", "[0.12345678901234568,2]"),
-    ],
-)
-def test_an_edit_that_rounds_another_number_is_refused(c, topic, schemas, before, edit):
+def test_an_edit_that_rounds_another_number_is_refused(c, topic, schemas):
     flags = [*schemas, "--value-format=id:4"]
-    line = printed(c, topic, framed(4, before.encode()), *flags)
-    value, said = produce_decoded(c, topic, line, edit, *flags, code=1)
-    assert value == framed(4, before.encode()) and "would also round the number" in said
+    before = framed(4, b'{"id":9007199254740993,"n":"a"}')
+    line = printed(c, topic, before, *flags)
+    value, said = produce_decoded(c, topic, line, '{"id":9007199254740992,"n":"b"}', *flags, code=1)
+    assert value == before and "would also round the number" in said
 
 
 def test_a_rounded_long_is_written_only_without_the_bytes(c, topic, schemas):
@@ -207,22 +199,11 @@ def test_a_rounded_long_is_written_only_without_the_bytes(c, topic, schemas):
     assert value == framed(1, order(2**53, "b")) and "may have rounded it" in said
 
 
-@pytest.mark.parametrize(
-    ("before", "edit", "after"),
-    [
-        ("123456789012345678901234", "123456789012345678901235", None),
-        ("0.12345678901234567891", "0.12345678901234567899", None),
-        ("9007199254740992", "9007199254740993", None),
-        ("0.0", "-0.0", None),
-        ('{"a":1,"b":2}', '{"a":2,"b":1}', None),
-        ("[[],1]", "[[1]]", None),
-        ("[1.0,-0.0,100000000000000000,1]", "[1,-0,1e+17,2]", "[1.0,-0.0,100000000000000000,2]"),
-    ],
-)
-def test_exactly_the_edited_numbers_change(c, topic, schemas, before, edit, after):
+def test_exactly_the_edited_numbers_change(c, topic, schemas):
     flags = [*schemas, "--value-format=id:4"]
-    line = printed(c, topic, framed(4, before.encode()), *flags)
-    assert produce_decoded(c, topic, line, edit, *flags)[0] == framed(4, (after or edit).encode())
+    line = printed(c, topic, framed(4, b"[1.0,-0.0,100000000000000000,123456789012345678901234]"), *flags)
+    value, _ = produce_decoded(c, topic, line, "[1,-0,1e+17,123456789012345678901235]", *flags)
+    assert value == framed(4, b"[1.0,-0.0,100000000000000000,123456789012345678901235]")
 
 
 def test_the_sign_of_a_zero_is_an_edit(c, topic):

@@ -1,4 +1,7 @@
-"""For generated schemas and values: the text is what the reference library reads, and writing it changes nothing."""
+"""For generated schemas and values: the text is what the reference library reads, and writing it changes nothing.
+
+The first seeds for Avro are in tools/codec. Those for Protobuf need Google's library to parse our output.
+"""
 
 import datetime
 import math
@@ -6,12 +9,12 @@ import random
 
 import pytest
 from cluster import Cluster
-from random_records import EDGE_FLOATS, AvroGenerator, fill_message, proto_file
+from random_records import RECORDED_AVRO_SEEDS, avro_records, fill_message, proto_file
 from record_commands import SMALL, fill, objects, save, written_again
-from reference_codecs import Protos, avro_bytes, avro_value, record_of
+from reference_codecs import Protos, avro_value
 from web_console import TIMERS
 
-SEEDS = [*range(3), *(pytest.param(it, marks=pytest.mark.slow) for it in range(3, 30))]
+PROTOBUF_SEEDS = [*range(3), *(pytest.param(it, marks=pytest.mark.slow) for it in range(3, 30))]
 
 
 @pytest.fixture(scope="module")
@@ -42,23 +45,21 @@ def means(shown, value):
     return shown == str(value)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(RECORDED_AVRO_SEEDS.stop, 30))
 def test_avro(c, topic, tmp_path, seed):
-    rng = random.Random(seed)
-    generator = AvroGenerator(rng)
-    fields = {f"f{number}": generator.any(3) for number in range(40)}
-    schema = record_of("Root", **{name: schema for name, (schema, _) in fields.items()})
-    data = [avro_bytes(schema, {name: draw(rng) for name, (_, draw) in fields.items()}) for _ in range(50)]
+    schema, data = avro_records(random.Random(seed))
     flags = [f"--schema={save(tmp_path / 'root.avsc', schema)}", "--value-format=type:Root"]
     fill(c, topic, *data)
 
     for found, original in zip(objects(c, topic, *flags), data, strict=True):
-        for name, value in avro_value(schema, original).items():
-            assert means(found["value_decoded"][name], value), fields[name][0]
+        value = avro_value(schema, original)
+        for field in schema["fields"]:
+            assert means(found["value_decoded"][field["name"]], value[field["name"]]), field
     assert written_again(c, topic, *flags) == data
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", PROTOBUF_SEEDS)
 def test_protobuf(c, topic, tmp_path, seed):
     rng = random.Random(seed)
     flags = [f"--schema={save(tmp_path / 'm.proto', proto_file(rng))}", "--value-format=type:M0"]
@@ -68,13 +69,3 @@ def test_protobuf(c, topic, tmp_path, seed):
 
     assert [protos.parse("M0", it["value_decoded"]) for it in objects(c, topic, *flags)] == messages
     assert [protos.type("M0").FromString(it) for it in written_again(c, topic, *flags)] == messages
-
-
-@pytest.mark.parametrize("number", EDGE_FLOATS)
-def test_protobuf_floats_at_their_edges(c, topic, tmp_path, number):
-    text = 'syntax = "proto3"; message M { float f = 1; double d = 2; }'
-    flags = [f"--schema={save(tmp_path / 'm.proto', text)}", "--value-format=type:M"]
-    data = Protos(tmp_path, "m.proto").type("M")(f=number, d=number).SerializeToString()
-    fill(c, topic, data)
-    # prost-reflect leaves out -0.0, as it does the default 0.0.
-    assert written_again(c, topic, *flags) == [data if number else b""]

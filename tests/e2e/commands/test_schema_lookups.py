@@ -1,4 +1,7 @@
-"""How the schema of a record is found: subjects, contexts, headers, and the sources that `up` was given."""
+"""How the commands find a record's schema: headers, failing registries, and the sources that `up` was given.
+
+The tests of tools/codec cover subjects, contexts and references.
+"""
 
 import base64
 import contextlib
@@ -18,9 +21,10 @@ from cluster import BINARY, Cluster
 from isolation import require_own_network
 from lab_client import Lab
 from random_records import fill_message, proto_file
-from record_commands import SMALL, consume, fill, framed, objects, run, save
+from record_commands import SMALL, consume, fill, framed, objects, save
 from reference_codecs import Protos, avro_bytes, avro_value, record_of
 from registry_server import serve
+from runner import minikafka
 from web_console import TIMERS, scan, write
 
 ROW = record_of("Row", id="long")
@@ -36,95 +40,31 @@ def c():
         yield running
 
 
-def document(schema, **more):
-    return {"schema": json.dumps(schema), **more}
+def document(schema):
+    return {"schema": json.dumps(schema)}
 
 
 @contextlib.contextmanager
-def registry(responses, requests=None):
+def registry(responses):
     """Yields the flag for a registry that knows only these paths, with their queries."""
 
     def respond(request, _):
         path = unquote(request.path)
-        if requests is not None:
-            requests.append(path)
         return (200, responses[path]) if path in responses else (404, {"message": "Not found"})
 
     with serve(respond) as port:
         yield f"--schema-registry=http://127.0.0.1:{port}"
 
 
-@pytest.mark.parametrize(
-    ("parts", "owner", "reading"),
-    [
-        (["key"], "other-key", "record"),
-        (["value"], "other-key", "long"),
-        ([], "other-value", "long"),
-        ([], "original-key", "both"),
-        (["value"], "shop.Row", "both"),
-    ],
-)
-def test_the_subjects_decide_whether_a_key_is_a_long(c, topic, parts, owner, reading):
+def test_a_key_that_may_be_a_long_has_both_readings_until_a_subject_is_named(c, topic):
     write(c, c.create(topic, [[1]]), [{"key": LONG_KEY}])
-    responses = {"/schemas/ids/1": document(ROW), "/schemas/ids/1/versions": [{"subject": owner}]}
-    responses |= {f"/subjects/{topic}-{it}/versions/latest": {"id": 1} for it in parts}
+    responses = {"/schemas/ids/1": document(ROW), "/schemas/ids/1/versions": [{"subject": "original-key"}]}
     with registry(responses) as flag:
         [found] = objects(c, topic, flag)
         [named] = objects(c, topic, flag, "--key-format=subject")
     as_record = avro_value(ROW, LONG_KEY[5:])
-    expected = {"record": (as_record, None), "long": (None, None), "both": (as_record, LONG)}[reading]
-    assert (found.get("key_decoded"), found.get("key_as_long")) == expected
-    assert (str(LONG) in found.get("key_error", "")) == (reading == "long")
+    assert (found["key_decoded"], found["key_as_long"], found.get("key_error")) == (as_record, LONG, None)
     assert (named["key_decoded"], named.get("key_warning")) == (as_record, None)
-
-
-def test_long_keys_cause_few_lookups_and_stop_no_value(c, topic):
-    keys = [struct.pack(">q", 10**11 + 37_000_001 * it) for it in range(300)]
-    records = [{"key": key, "value": framed(1 + at // 150, SEVEN)} for at, key in enumerate(keys)]
-    write(c, c.create(topic, [[1]]), records)
-    requests = []
-    with registry({f"/schemas/ids/{it}": document(ROW) for it in (1, 2)}, requests) as flag:
-        found = objects(c, topic, flag)
-    assert [it.get("value_decoded") for it in found] == 300 * [{"id": 7}]
-    assert all("--key-format long" in it["key_error"] for it in found) and len(requests) < 30
-
-
-def test_a_context_has_its_own_ids_and_deleted_references(c, topic):
-    reference = {"name": "Row", "subject": "row", "version": 1}
-    responses = {
-        "/schemas/ids/1": document(record_of("Refund", cents="long")),
-        "/schemas/ids/1?subject=:.team:t-value": document("Row", references=[reference]),
-        "/subjects/:.team:t-value/versions/latest": {"id": 1},
-        "/subjects/:.team:row/versions/1?deleted=true": document(ROW),
-    }
-    with registry(responses) as flag:
-        flags = [flag, "--value-format=subject::.team:t-value"]
-        run(c, "produce", topic, *flags, stdin='{"id": 7}')
-        assert consume(c, topic, *flags).stdout == '{"id":7}\n'
-        assert "value_decoded" not in objects(c, topic, flag, "--value-format=subject::.other:t-value")[0]
-
-
-def test_references_to_two_versions_of_a_type_are_refused(c, topic):
-    def reference(name, version):
-        return {"name": name, "subject": name, "version": version}
-
-    def state(*symbols):
-        return document({"type": "enum", "name": "S", "symbols": symbols})
-
-    responses = {
-        "/schemas/ids/1": document(
-            record_of("R", o="O", s="S"), references=[reference("O", 1), reference("S", 2)]
-        ),
-        "/subjects/O/versions/1?deleted=true": document(
-            record_of("O", s="S"), references=[reference("S", 1)]
-        ),
-        "/subjects/S/versions/1?deleted=true": state("OPEN", "SENT"),
-        "/subjects/S/versions/2?deleted=true": state("OPEN", "PAID", "SENT"),
-    }
-    fill(c, topic, framed(1, b"\0\2"))
-    with registry(responses) as flag:
-        problem = objects(c, topic, flag)[0]["value_error"]
-    assert "version 1 of S" in problem and "version 2 of S" in problem
 
 
 def test_values_are_read_although_their_subject_is_forbidden_and_the_keys_stall(c, topic):
@@ -217,15 +157,13 @@ def test_commands_use_the_schemas_of_this_directory_but_pipes_keep_their_bytes(t
     require_own_network()
     save(tmp_path / "row.avsc", ROW)
 
-    def minikafka(words, stdout=subprocess.PIPE, **options):
-        return subprocess.run(
-            [BINARY, *words.split()], cwd=tmp_path, stdout=stdout, check=True, **options
-        ).stdout
+    def piped(words):
+        return minikafka(words, cwd=tmp_path).stdout_bytes
 
     def at_terminal(words):
         terminal, device = pty.openpty()
         with open(terminal, "rb", 0) as screen, open(device, "wb") as output:
-            minikafka(words, output)
+            subprocess.run([BINARY, *words.split()], cwd=tmp_path, stdout=output, check=True)
             return screen.readline().strip()
 
     read = "consume t --from=beginning --to=end"
@@ -234,9 +172,9 @@ def test_commands_use_the_schemas_of_this_directory_but_pipes_keep_their_bytes(t
     with Cluster(
         *SMALL, f"--schema=1={os.path.relpath(tmp_path / 'row.avsc')}", data=data, timers=TIMERS
     ) as c:
-        minikafka("produce t --value-format=id:1", input=b'{"id": 7}')
-        assert at_terminal(read) == minikafka(f"{read} --value-format=auto").strip() == b'{"id":7}'
-        assert minikafka(read) == minikafka(f"{read} --key-format=auto") == raw + b"\n"
+        minikafka("produce t --value-format=id:1", cwd=tmp_path, stdin='{"id": 7}')
+        assert at_terminal(read) == piped(f"{read} --value-format=auto").strip() == b'{"id":7}'
+        assert piped(read) == piped(f"{read} --key-format=auto") == raw + b"\n"
         assert at_terminal(f"{read} -b {c.bootstrap}") == raw
         assert (data / "config/schema-sources.json").stat().st_mode & 0o077 == 0
         (tmp_path / "row.avsc").rename(tmp_path / "moved")
