@@ -8,6 +8,14 @@ const SHARE_SEEDS: u64 = 20;
 const VOTER_SEEDS: u64 = 40;
 const RESTORE_SEEDS: u64 = 20;
 
+/// Without `MINIKAFKA_TEST_ALL_SEEDS`, which tests/run sets, one seed in this many runs.
+/// It is a prime, because the remainders of a seed select its settings.
+const SAMPLE_STEP: u64 = 17;
+
+fn runs_all_seeds() -> bool {
+    std::env::var_os("MINIKAFKA_TEST_ALL_SEEDS").is_some()
+}
+
 fn assert_passed(outcome: &Outcome) {
     assert_eq!(outcome.broken, None, "seed {0}: cargo run -p minikafka-sim -- --seed {0}", outcome.seed);
 }
@@ -26,6 +34,7 @@ fn loses_records(setup: &Setup) -> Option<bool> {
 
 #[test]
 fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
+    let step = if runs_all_seeds() { 1 } else { SAMPLE_STEP };
     let (mut total, mut void) = (Coverage::default(), 0);
     for (first, count) in [
         (1, SEEDS),
@@ -34,12 +43,17 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (Setup::FIRST_VOTER_SEED, VOTER_SEEDS),
         (Setup::FIRST_RESTORE_SEED, RESTORE_SEEDS),
     ] {
-        let setup = |index| Setup::of_seed(first + index);
-        simulate_all(count, setup, |outcome, coverage| {
+        let setup = |index| Setup::of_seed(first + index * step);
+        simulate_all(count.div_ceil(step), setup, |outcome, coverage| {
             assert_passed(&outcome);
             total.add(&coverage);
             void += u64::from(outcome.void());
         });
+    }
+
+    // A sample misses the rare faults and events.
+    if !runs_all_seeds() {
+        return;
     }
     for fault in Fault::ALL {
         assert!(total.faults.contains_key(fault), "{fault:?} was never injected");
@@ -56,7 +70,8 @@ fn a_run_depends_only_on_its_seed() {
         let (outcome, coverage) = run(&Setup { trace, ..Setup::of_seed(seed) });
         (outcome.hash, outcome.steps, coverage)
     };
-    for seed in (1..=6).chain([
+    let plain_seeds = if runs_all_seeds() { 1..=6 } else { 1..=1 };
+    for seed in plain_seeds.chain([
         Setup::FIRST_TRANSACTIONAL_SEED,
         Setup::FIRST_SHARE_SEED,
         Setup::FIRST_VOTER_SEED,
