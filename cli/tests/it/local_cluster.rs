@@ -85,7 +85,7 @@ impl Drop for LocalCluster {
     }
 }
 
-fn command(directory: &TempDir, line: &str) -> Command {
+pub(crate) fn command(directory: &TempDir, line: &str) -> Command {
     let mut command = Command::new(BINARY);
     command.args(line.split(' ')).current_dir(directory).env_clear();
     command.stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -1,9 +1,11 @@
 //! An unoptimised build says so wherever someone might judge its speed, and a release build does not.
 
+use std::io::{BufRead, BufReader};
+
 use serde_json::Value;
 
 use crate::isolated::minikafka;
-use crate::local_cluster::LocalCluster;
+use crate::local_cluster::{LocalCluster, command};
 
 const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
 const RELEASE_COMMAND: &str = "cargo run --release -p minikafka-cli --";
@@ -15,12 +17,18 @@ fn names_the_release_build(line: &str) -> bool {
 
 #[test]
 fn up_says_it_in_one_line() {
-    let output = minikafka(&["up", "--until-eof", "--base-port=0", "--combined", "--brokers=1"]);
-    let printed = String::from_utf8_lossy(&output.stdout);
+    let directory = tempfile::tempdir().expect("a directory");
+    let line = "up --until-eof --base-port=0 --combined --brokers=1";
+    let mut up = command(&directory, line).spawn().expect("`up` starts");
 
-    assert!(printed.starts_with("minikafka cluster "), "{output:?}");
-    let lines = printed.lines().filter(|line| names_the_release_build(line)).count();
-    assert_eq!(lines, usize::from(IS_UNOPTIMISED), "{printed}");
+    let output = BufReader::new(up.stdout.take().expect("a pipe"));
+    let is_starting = |line: &String| !line.starts_with("Ctrl-C stops the cluster");
+    let printed: Vec<String> = output.lines().map_while(Result::ok).take_while(is_starting).collect();
+    // This closes its input first.
+    assert!(up.wait().expect("`up` ends").success(), "{printed:#?}");
+
+    let mentions = printed.iter().filter(|line| names_the_release_build(line)).count();
+    assert_eq!(mentions, usize::from(IS_UNOPTIMISED), "{printed:#?}");
 }
 
 #[test]
