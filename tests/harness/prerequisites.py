@@ -17,7 +17,6 @@ OPTIONAL = {
     "end-to-end": {
         "kcat": "tests with kcat",
         "openssl": "most process tests of TLS, SASL and OAuth",
-        "keytool": "tests of Java key stores",
         "strace": "tests that delay or fail a sync",
         "namespaces": "tests with a small file system, a firewall, three hosts or the default ports",
         "ip": "tests with a firewall or three hosts",
