@@ -1,4 +1,4 @@
-"""The default cluster."""
+"""The default cluster, and the marker `mostly_slow`."""
 import itertools, os
 
 import pytest
@@ -6,6 +6,16 @@ import pytest
 import cluster as lab
 
 names = itertools.count(1)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    in_the_gate = set()
+    for item in items:
+        if item.get_closest_marker("mostly_slow") and not item.get_closest_marker("slow"):
+            if item.function in in_the_gate:
+                item.add_marker(pytest.mark.slow)
+            in_the_gate.add(item.function)
 
 
 @pytest.fixture

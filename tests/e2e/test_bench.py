@@ -65,6 +65,7 @@ def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     assert found["machine"].get("unoptimised", False) == is_unoptimised == ("from an unoptimised build" in page.read_text())
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_fetches_in_flight_are_measured_and_reported(tmp_path):
     small = "--partitions 2 --in-flight 1,4 --threads 1 --rtt 30 --sizes small --spread even --volume 8"
@@ -95,6 +96,7 @@ def test_writes_stand_still_and_go_on_when_a_leader_stops():
     assert 0 < stop["without_writes_ms"]["median"] and 0 < controller["topic_created_ms"]["median"]
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_groups_are_measured_and_reported(tmp_path):
     small = "--systems minikafka --repeat 1 --duration 200ms --committers 2 --members 3 --offsets 100 --share-records 10000"
@@ -105,6 +107,7 @@ def test_groups_are_measured_and_reported(tmp_path):
     assert "| loading 100 offsets, ms |" in page
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_transactions_are_measured_and_reported(tmp_path):
     found = bench("transactions", *"--systems minikafka --repeat 1 --duration 100ms --producers 2".split())
@@ -150,6 +153,7 @@ def test_a_comparison_names_its_storage_and_commit_and_the_cost_of_a_batch(tmp_p
     assert missing.returncode == 2 and "not a writable directory" in missing.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_the_comparison_runs_over_tls(tmp_path):
     small = "--tls --systems minikafka --workloads 64k --repeat 1 --duration 100ms --segment-mib 1"
@@ -164,6 +168,7 @@ def test_an_unknown_workload_is_refused_with_the_choices():
         assert done.returncode == 2 and "half-rate" in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_the_cost_of_a_setting_is_measured_in_pairs(tmp_path):
     found = bench("compare", "--costs", "flush", "--repeat", 1, "--volume", 1, "--duration", "1s")

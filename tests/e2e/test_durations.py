@@ -41,10 +41,10 @@ def run_suite(tmp_path):
     lines = (f"{seconds} test_suite.py::test_{name}\n" for name, seconds in SECONDS.items())
     (tmp_path / "durations.txt").write_text("".join(lines))
 
-    def run(*flags, code=0):
+    def run(*flags):
         environment = {"PYTHONPATH": str(ROOT / "tests/harness"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         command = [sys.executable, "-m", "pytest", "-p", "xdist", "-q", "-rp", *flags]
-        return run_program(*command, cwd=tmp_path, env=environment, code=code)
+        return run_program(*command, cwd=tmp_path, env=environment)
 
     return run
 
@@ -68,8 +68,9 @@ def test_shards_divide_the_selected_tests(run_suite):
 
 
 @pytest.mark.parametrize("shard", ["0/2", "3/2", "half"])
-def test_a_wrong_shard_is_refused(run_suite, shard):
-    assert "expected K/N" in run_suite("--shard", shard, code=pytest.ExitCode.USAGE_ERROR.value).stderr
+def test_a_wrong_shard_is_refused(shard):
+    with pytest.raises(pytest.UsageError, match="expected K/N"):
+        durations.parse_shard(shard)
 
 
 def test_storing_keeps_the_tests_that_did_not_run_and_forgets_deleted_ones(tmp_path):

@@ -90,6 +90,7 @@ def test_follower_disk_slow(c, topic):
     assert answer["outcome"] == "accepted" and answer["after_ms"] >= 500, answer
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("direction, lost", [("in", "responses do not reach it"), ("out", "requests do not reach the leader")])
 @pytest.mark.short_timers
 def test_link_cut_one_way(c, topic, direction, lost):

@@ -214,6 +214,7 @@ def run_tests(directory, source, **variables):
     )
 
 
+@pytest.mark.slow
 def test_a_failure_prints_and_keeps_the_log_and_events_of_each_node(tmp_path):
     output = run_tests(tmp_path, FAILURES).stdout
     assert "5 failed, 2 passed" in output
@@ -246,6 +247,7 @@ def test_a_crash_fails_a_test_whose_assertions_hold(tmp_path):
     assert "injected panic in fetching" in output and "was ended by SIGABRT" in output
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("workers", ["-n0", "-n1"])
 def test_no_node_outlives_a_terminated_run(tmp_path, workers):
     done = run_tests(tmp_path, TERMINATED, MARK=str(tmp_path), PYTEST_ADDOPTS=workers)
@@ -260,6 +262,7 @@ def test_tests_are_isolated_from_the_machine(tmp_path):
     assert "cargo would delay" in output and "must be marked `slow`" in output and "needs kcat" in output
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("how", SKIPS)
 def test_a_skip_fails_where_every_tool_is_required(tmp_path, how):
     done = run_tests(tmp_path, f"import pytest\n{SKIPS[how]}", MINIKAFKA_NO_SKIPS="1")

@@ -284,6 +284,7 @@ def no_quorum(play, place, c):
     play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 671, 713, 734, state="no-quorum", jobs=16)
 
 
+@pytest.mark.slow
 def test_the_cases_of_a_healthy_cluster_agree(tmp_path):
     """The part of the test below that waits out none of Kafka's timeouts."""
     play = Play({name: case for name, case in all_cases().items() if case.number != 254 and not case.state.startswith("nothing listens")})

@@ -52,6 +52,7 @@ def cause_of(c, command):
     return json.loads(result.stderr.splitlines()[-1])["error"]["cause"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["kill", slow("pause")])
 def test_kraft_loses_two_of_three_combined_nodes(tmp_path, way):
     with AnyCluster(tmp_path, brokers=3) as c:

@@ -57,6 +57,7 @@ def test_the_advice_cures_the_mistake(tmp_path: Path, app: App) -> None:
     judge(tmp_path, app, CURES[app].scenario)
 
 
+@pytest.mark.slow
 def test_each_default_fault_hits_the_correct_python_application_and_does_no_harm(tmp_path: Path) -> None:
     """One cluster serves all faults. Which runs a scenario consists of is a unit test in tools/check."""
     flags = ["--ordered", "--drain=2s", "--outage=1s", "--backlog=24", "--schedule", ",".join(EACH_FAULT)]
@@ -115,6 +116,7 @@ def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path
             ui.terminate()
 
 
+@pytest.mark.slow
 def test_a_template_a_dead_letter_topic_and_an_id_in_a_header(tmp_path):
     (tmp_path / "app.py").write_text(
         APP.read_text()
@@ -177,6 +179,7 @@ def test_a_check_without_an_applicable_scenario_is_inconclusive(tmp_path):
     assert code == 3 and "nothing was written to out" in report["scenarios"][0]["reason"], report
 
 
+@pytest.mark.slow
 def test_the_scenarios_of_writes_do_not_apply_to_a_sink(tmp_path):
     sink = next(app for app in MISTAKES if app.flags == SINK)
     flags = ["--output=out", "--only=write-rejected,commit-failed"]
@@ -274,6 +277,7 @@ def test_the_guide_shows_the_examples_as_they_are():
         assert [line for line in code.splitlines() if line.strip() not in source] == [], path
 
 
+@pytest.mark.slow
 @pytest.mark.expects_exit
 def test_a_crash_of_its_own_node_is_neither_healed_nor_repeated(tmp_path, command_logs):
     words = [BINARY, "check", *TOPICS, "--schedule=write-retried", "--", sys.executable, APP]

@@ -20,6 +20,7 @@ SERVERS = 'os.environ["KAFKA_BOOTSTRAP_SERVERS"]'
 SHORT = ("--only", "kill-before-commit")
 
 
+@pytest.mark.slow
 def test_a_settings_file_with_a_variable_a_config_template_and_uuids(tmp_path):
     service = tmp_path / "service"
     service.mkdir()

@@ -35,6 +35,7 @@ def runs(report):
     return {run["schedule"]: run["status"] for it in report["scenarios"] for run in it["runs"]}
 
 
+@pytest.mark.slow
 def test_a_team_accepts_the_loss_in_one_of_two_outputs(tmp_path):
     (tmp_path / "minikafka-check.toml").write_text(f"""
         command = ["{sys.executable}", "{PYTHON}/mistakes/second_topic_unchecked.py"]
@@ -55,6 +56,7 @@ def test_a_team_accepts_the_loss_in_one_of_two_outputs(tmp_path):
     assert "group billing, which no fault has reached" in [it["risk"] for it in report["untested"]]
 
 
+@pytest.mark.slow
 def test_the_topic_and_the_group_inside_a_service_are_found_without_their_names(tmp_path):
     flags = [it for it in SERVICE if it not in ("--topic", "orders:3")]
     app = example(

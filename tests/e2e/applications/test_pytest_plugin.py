@@ -18,6 +18,7 @@ def binary(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT / "testing" / "python"))
 
 
+@pytest.mark.slow
 def test_the_example_passes_under_xdist_and_fails_with_the_lossy_application(tmp_path):
     for name, app in [("correct", "app.py"), ("lossy", "mistakes/ignores_errors.py")]:
         (tmp_path / name).mkdir()

@@ -43,6 +43,7 @@ def check_cases(directory, verdicts, count, *flags):
     assert not wrong and len(reports) == count, f"wrong verdicts: {wrong}\n{done.stdout}{done.stderr}"
 
 
+@pytest.mark.slow
 @pytest.mark.expects_panic
 def test_an_unused_rule_warns_and_a_crash_fails(tmp_path):
     check_cases(tmp_path, VERDICTS, 18)

@@ -250,6 +250,7 @@ def test_rules_are_guarded_and_validated(c, mk):
     assert mk("lab", "rules") == "no rules\n"
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_a_group_is_rebalanced_expired_and_moved(c, mk, topic, protocol):
     c.create(topic, [[1, 2, 3]])
@@ -292,6 +293,7 @@ def test_a_group_is_rebalanced_expired_and_moved(c, mk, topic, protocol):
     assert "does not exist" in mk("lab", "rebalance", "nobody", code=3)
 
 
+@pytest.mark.slow
 def test_heal_and_a_rolling_restart_end_with_the_preferred_leaders(c, mk, topic):
     c.create(topic, [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
 

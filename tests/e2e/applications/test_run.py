@@ -143,6 +143,7 @@ def test_a_signal_reaches_the_command_while_the_cluster_runs(start, name):
     assert finish(process)[:2] == (7, "orders\n")
 
 
+@pytest.mark.slow
 def test_parallel_runs_keep_their_ports_while_brokers_are_down(start):
     script = "minikafka lab kill 1 >&2; echo {bootstrap}; cat; minikafka lab heal >&2; minikafka topic list"
     runs = [start("--brokers=1", f"--topic=t{n}", "sh", "-ec", script) for n in range(5)]
@@ -150,6 +151,7 @@ def test_parallel_runs_keep_their_ports_while_brokers_are_down(start):
     assert [finish(it)[:2] for it in runs] == [(0, f"t{n}\n") for n in range(5)]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(("app", "code"), [("app.py", 0), ("mistakes/ignores_errors.py", 1)])
 def test_the_shell_example_gives_the_right_verdict(start, app, code):
     script = run_examples.EXAMPLES / "rejected_write.sh"

@@ -133,6 +133,7 @@ def test_consume_reads_an_added_partition(start):
     assert finish(consumer) == b"1\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["kill", pytest.param("pause", marks=pytest.mark.slow)])
 def test_commands_with_many_items_end_after_one_timeout(broker, start, fault, tmp_path):
     finish(start("group reset g0 --topic t --to end"))

@@ -42,6 +42,7 @@ def replicates(log):
     wait("the follower has it", lambda: log.state(at=2)["log_end_offset"] == log.state()["log_end_offset"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [BROKER, TOPIC])
 def test_every_dynamic_key_survives_extreme_values(kind):
     keys = numeric_keys("Topic keys" if kind == TOPIC else "Broker and controller keys")

@@ -120,6 +120,7 @@ def test_a_broker_with_a_long_rack_cannot_register():
         assert [it["NodeId"] for it in ask(c.brokers[1], "Metadata", 8, {"Topics": []})["Brokers"]] == [1]
 
 
+@pytest.mark.slow
 def test_a_cluster_that_stored_an_oversized_value_starts_again(tmp_path):
     subprocess.run(["tar", "xzf", ARCHIVE, "-C", tmp_path], check=True)
     config = {"metadata.log.max.record.bytes.between.snapshots": 1 << 20}

@@ -109,6 +109,7 @@ def test_a_running_broker_stops_when_its_controller_is_wiped():
         assert (broker.data / "orders-0/00000000000000000000.log").stat().st_size > 0
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("flags", [("--brokers", "1"), ("--combined",)], ids=["separate", "combined"])
 def test_damaged_voters_are_readmitted_and_a_lost_quorum_is_recovered(flags):
     with Cluster(*flags) as c:

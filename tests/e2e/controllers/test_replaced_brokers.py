@@ -34,6 +34,7 @@ def successor(c: Cluster, directory: Path) -> Iterator[None]:
         yield
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(
     ("layout", "replicas", "acks"),
     [("--controllers=1", [1], "all"), ("--controllers=1", [1, 2, 3], "1"), ("--combined", [1, 2, 3], "1")],

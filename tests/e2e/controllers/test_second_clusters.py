@@ -87,6 +87,7 @@ def test_a_wiped_voter_with_a_higher_term_leaves_the_majority_alone(c):
     assert founding(first) == founding(second) and values(c) == [b"kept"]
 
 
+@pytest.mark.slow
 def test_a_sole_voter_refuses_clients_for_as_long_as_the_older_cluster_claims_it(c):
     first, second, third = grow_with_a_stale_file(c, "node")
     first.stop()
@@ -148,6 +149,7 @@ def test_the_leader_of_a_newer_cluster_stops_nobody_but_neither_is_healthy(c):
     write(c, b"accepted")
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("role", ["controller", "node"])
 def test_disks_that_are_mounted_again_one_by_one_are_not_overwritten(c, role):
     voters = [c.add(role, id, c.static(1, 2, 3)) for id in (1, 2, 3)]
@@ -269,6 +271,7 @@ def test_a_sole_voter_that_0_3_0_claims_is_not_healthy(c):
 
 
 @covers("minikafka.cluster.copy.name")
+@pytest.mark.slow
 def test_a_named_copy_stays_apart_from_its_running_original(c):
     nodes = [c.add("node", id, c.static(1, 2, 3)) for id in (1, 2, 3)]
     fill(c)
@@ -300,6 +303,7 @@ def test_a_named_copy_stays_apart_from_its_running_original(c):
             assert addresses == set(cluster.bootstrap.split(","))
 
 
+@pytest.mark.slow
 def test_a_restore_holds_if_the_nodes_that_are_newer_than_the_backup_are_emptied(c):
     nodes = [c.add("node", id, c.static(1, 2, 3)) for id in (1, 2, 3)]
     fill(c)

@@ -308,6 +308,7 @@ def test_a_group_reads_on_while_the_high_watermark_trails_an_election(c, g):
     assert member.acquire() == [[2, 3, 1]]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
 def test_an_added_partition_is_read_from_its_beginning(c, g, is_stopped):
     g.configure(auto_offset_reset="latest")

@@ -112,6 +112,7 @@ def test_every_spelling_and_level_of_a_setting_counts(c):
     eventually("the topic's value", lambda: "happens automatically" in explain(c, "own"), 30)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(("node", "counts"), [(101, True), (3, False)], ids=["controller", "broker"])
 def test_only_the_controllers_file_allows_unclean_elections(node, counts):
     # A paused leader stays unfenced, so `explain` has to predict the election.
@@ -163,6 +164,7 @@ def test_a_full_disk_is_unhealthy_for_all(c):
     await_verdicts(c, "healthy", 0, 0)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(("lag_ms", "status"), [(2000, "under_replicated"), (600_000, "waiting")])
 def test_a_replica_that_is_behind_is_unhealthy_for_all(lag_ms, status):
     with lab_cluster(**{"replica.lag.time.max.ms": lag_ms}) as c:

@@ -148,6 +148,7 @@ class Pulses:
         return not self.is_overrunning() and (self.overran_at is None or self.overran_at < moment)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.no_stall
 @pytest.mark.parametrize(
     ("starved", "seconds"),

@@ -42,6 +42,7 @@ def test_records_with_acks_1_stay_invisible():
         await_no_problem(leader, "orders")
 
 
+@pytest.mark.slow
 def test_a_throttled_replica_never_catches_up():
     """The follower in the ISR takes 100 of the leader's 150 kB/s, which leaves too little for the other."""
     config = SINGLE_REPLICAS | {"replica.fetch.max.bytes": 50_000}

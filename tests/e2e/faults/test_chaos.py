@@ -105,6 +105,7 @@ def test_no_anomaly_when_stragglers_leave_the_isr(tmp_path):
     assert any("is a straggler" in log.read_text() for log in tmp_path.rglob("server.log*"))
 
 
+@pytest.mark.slow
 def test_maintenance_disrupts_no_client(tmp_path):
     flags = "--seed 1 --only maintenance --faults 1 --combined --no-groups --rate 50"
     # Nothing here waits for fencing, so the session is Kafka's.
@@ -235,6 +236,7 @@ def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
         assert {it for it in acknowledged if it[0] is not None} <= set(consumed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flag", ["--acks 1", pytest.param("--unclean-elections", marks=pytest.mark.slow)])
 def test_weak_settings_lose_records_and_the_logs_are_kept(tmp_path, flag):
     with chaos(tmp_path, f"{flag} --only kill-leader --faults 2 --rate 500") as run:
@@ -249,6 +251,7 @@ def test_weak_settings_lose_records_and_the_logs_are_kept(tmp_path, flag):
     assert (directory / "broker-1" / "server.log").stat().st_size > 0
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_with_a_verdict(tmp_path):
     with chaos(tmp_path, "--only pause --duration 1h --rate 500") as run:
         run.wait_for("fault")
@@ -257,6 +260,7 @@ def test_ctrl_c_ends_with_a_verdict(tmp_path):
         assert run.verdict("passed", 0)["verified"] > 0
 
 
+@pytest.mark.slow
 def test_a_second_ctrl_c_is_no_pass(tmp_path):
     with chaos(tmp_path, "--only slow-disk --duration 1h --rate 500") as run:
         run.wait_for("fault")

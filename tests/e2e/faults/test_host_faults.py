@@ -24,6 +24,7 @@ def three_hosts(*arguments: str) -> str:
     return result.stdout
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(
     "name", [pytest.param(it, marks=[] if it in QUICK else pytest.mark.slow) for it in CASES]
 )

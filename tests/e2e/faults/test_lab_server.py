@@ -155,6 +155,7 @@ def test_group_lag(c, lab):
     assert group["partitions"] == [{"topic": "billed", "partition": 0, "committed": 3, "lag": 7}]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_group_rows_have_owned_partitions_without_a_commit_and_commits_beyond_the_end(c, lab, protocol):
     c.create(protocol, [[1, 2, 3], [2, 3, 1]])
@@ -246,6 +247,7 @@ def test_the_rate_of_no_topics_has_no_sign() -> None:
         assert '"records_per_s": 0.0' in json.dumps(Lab.of(cluster).call("GET", "/v1/topics"))
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("combined", [False, True])
 def test_a_broker_is_cut_from_one_controller(combined: bool) -> None:
     with Cluster("--lab", *(["--combined"] if combined else []), timers=TIMERS) as cluster:

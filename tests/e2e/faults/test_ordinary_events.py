@@ -22,6 +22,7 @@ def assert_no_worse(seeds):
     assert not found, "\n".join(found)
 
 
+@pytest.mark.slow
 def test_a_stall_a_sleep_and_a_stop_do_no_more_harm_than_on_kafka():
     # The stall outlasts a forwarded request and then a session, and also blocks the line that logs the former.
     seeds = [1008, 1011, 1031]

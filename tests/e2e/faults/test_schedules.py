@@ -22,6 +22,7 @@ def assert_no_worse(seeds, stalls):
     assert not found, "\n".join(found)
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_librdkafka_fares_no_worse_than_on_kafka():
     # Followers move: while one is paused, on a slow network, and between added partitions. A busy machine

@@ -67,6 +67,7 @@ def test_explain_describes_the_link_and_how_to_heal_it(cluster, topic):
     assert "injected" not in explain()
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("link", ["3 --rate 1000", "1 --from 3 --rate 1000", "3 --delay 2s"])
 def test_explain_tells_a_slow_link_from_a_cut_one(cluster, topic, link):
     def waiting():

@@ -93,6 +93,7 @@ def test_an_experiment_starts_its_own_cluster_and_leaves_nothing_behind(tmp_path
     assert_leader_has_uncommitted_records(result.stdout, step=3)
 
 
+@pytest.mark.slow
 def test_the_straggler_experiment_prints_what_the_guide_shows(tmp_path):
     [english, chinese] = (blocks(it / "9-isr-or-quorum.md", "text benchmark") for it in (GUIDE, GUIDE / "zh"))
     assert english == chinese

@@ -263,6 +263,7 @@ def assert_the_ui_shows_and_guards(containers, name, nodes):
     assert call("/v1/snapshot", Host="example.org")[0] == 403
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("choice", [{}, {"SECURITY_INTER_BROKER_PROTOCOL": "PLAINTEXT"}])
 @in_namespaces()
 def test_the_web_ui_reads_records_behind_a_published_port(request, containers, choice):

@@ -90,6 +90,7 @@ def throttles(c: Cluster) -> dict[tuple[str, str], str]:
 
 
 @covers("cordoned.log.dirs")
+@pytest.mark.slow
 def test_a_cordoned_broker_gets_no_new_replicas(c: Cluster) -> None:
     c.create("old", [[4, 1]])
     for value in ("/elsewhere", "*,/elsewhere"):
@@ -120,6 +121,7 @@ def test_a_cordoned_broker_gets_no_new_replicas(c: Cluster) -> None:
     run(c, f"{create} wide --replication-factor 4")
 
 
+@pytest.mark.slow
 def test_a_broker_is_drained_removed_and_added_again_under_load(c: Cluster) -> None:
     with stock_clients(c) as advance:
         run(c, "partition reassign __consumer_offsets --replicas 4")
@@ -153,6 +155,7 @@ def test_a_broker_is_drained_removed_and_added_again_under_load(c: Cluster) -> N
         advance()
 
 
+@pytest.mark.slow
 def test_a_killed_drain_resumes_and_leaves_other_moves_and_throttles_alone(c: Cluster) -> None:
     c.create("t", [[4], [1], [2]], leader_replication_throttled_replicas="1:1")
     for partition in (0, 1):
@@ -250,6 +253,7 @@ def test_a_drain_warns_before_it_gives_up_a_rack(c: Cluster) -> None:
     assert warning in run(c, "cluster drain 4")
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("cordon", [None, "*", ""], ids=["none", "cordoned", "overridden"])
 def test_a_drain_that_another_has_overtaken_leaves_the_cordon_as_it_was(
     c: Cluster, cordon: str | None

@@ -113,6 +113,7 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
             assert "cannot be lowered" in refused.stderr
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
 def test_up_says_once_that_it_finalizes_old_data(tmp_path, release):
     subprocess.run(["tar", "xzf", FIXTURES / f"release-{release}-stopped.tar.gz", "-C", tmp_path], check=True)

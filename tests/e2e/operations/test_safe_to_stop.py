@@ -127,6 +127,7 @@ def test_two_operators_who_wait_for_the_same_node_are_released_in_turn() -> None
         waiting.result()
 
 
+@pytest.mark.slow
 def test_only_a_hook_takes_a_lease_without_waiting() -> None:
     with Cluster(timers=TIMERS) as c:
         c.create("orders", [[1, 2, 3]], min_insync_replicas=2)

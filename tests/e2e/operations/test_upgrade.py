@@ -29,15 +29,19 @@ from upgrade_fixture import (
 # The name of each pair of archives, and its format version.
 RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6, "release-0.4.0": 8, "release-0.5.0": 9}
 ARCHIVES = {f"format-{version}": version for version in range(1, 10)} | RELEASES
-# A release's archives have all that those of its format have, except for the superseded logs of format 9.
-COVERED_BY_A_RELEASE = {"format-5", "format-6", "format-8"}
+# The oldest and the newest data. The other archives are slow tests.
+IN_THE_GATE = {"format-1-killed", "format-9-killed", "release-0.5.0-stopped", "release-0.5.0-killed"}
 
 
-@pytest.mark.parametrize("ending", ["stopped", "killed"])
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=pytest.mark.slow if name in COVERED_BY_A_RELEASE else []) for name in ARCHIVES],
-)
+def archives(names):
+    return [
+        pytest.param(name, ending, marks=[] if f"{name}-{ending}" in IN_THE_GATE else pytest.mark.slow)
+        for name in names
+        for ending in ("stopped", "killed")
+    ]
+
+
+@pytest.mark.parametrize(("name", "ending"), archives(ARCHIVES))
 def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
     version = ARCHIVES[name]
     subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
@@ -116,8 +120,7 @@ def check_quotas_and_share_groups(c):
     assert group.acquire(group.join()) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
 
 
-@pytest.mark.parametrize("ending", ["stopped", "killed"])
-@pytest.mark.parametrize("name", RELEASES)
+@pytest.mark.parametrize(("name", "ending"), archives(RELEASES))
 def test_the_stored_state_of_a_release_is_loaded(name, ending, tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
     # An offset that a transaction commits has no retention of its own, and the archives grow older.
@@ -153,6 +156,7 @@ def check_groups(c):
     assert Group(c, "removed").offsets() == []
 
 
+@pytest.mark.slow
 def test_a_log_of_the_first_release_can_be_compacted(tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / "format-1-killed.tar.gz", "-C", tmp_path], check=True)
     with lab.Cluster(data=tmp_path, config={"log.cleaner.backoff.ms": 50}) as c:

@@ -99,6 +99,7 @@ def iptables(rule):
     subprocess.run(["iptables", *rule.split()], check=True)
 
 
+@pytest.mark.slow
 @in_namespaces("ip", "iptables")
 def test_dropped_packets_fence_nobody_and_a_false_fencing_loses_nothing(request):
     assert not subprocess.check_output(["ip", "route"]), "the host's firewall must not be changed"

@@ -72,6 +72,7 @@ def finish(log):
     return any(it["kind"] == "started_anew" for it in c.kinds(c.brokers[2]))
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("event", ["stop", "early stop", "kill", "leader restarts too"])
 def test_a_restart_during_a_move_keeps_the_copy(moving, event):
     node = moving.cluster.brokers[2]
@@ -91,6 +92,7 @@ def test_a_restart_during_a_move_keeps_the_copy(moving, event):
     assert not finish(moving)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("event", ["moved away and back", "no checkpoint"])
 def test_a_copy_that_may_predate_the_move_is_discarded(moving, event):
     wait("the assignment is stored", checkpoint(moving).exists)

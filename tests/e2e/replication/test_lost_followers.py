@@ -105,6 +105,7 @@ def test_with_a_quorum_writes_time_out_and_are_then_rejected():
         assert values == [b"committed", b"timed out", b"command"]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("flags", [["--combined"], []], ids=["combined", "separate"])
 def test_without_a_quorum_writes_keep_timing_out(flags, tmp_path):
     with Cluster(*flags, timers=LAB) as c:

@@ -87,6 +87,7 @@ def test_moving_followers_loses_repeats_and_reorders_nothing():
             assert stored(c, topic, len(values)) == values, topic
 
 
+@pytest.mark.slow
 def test_coordinators_and_transactions_outlast_moved_followers():
     config = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
     topics = ["t", "__consumer_offsets", "__transaction_state"]

@@ -51,6 +51,7 @@ def inject(node, kind, action, **fields):
 
 
 @covers(KEY)
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("level", ["topic", "broker", "all brokers"])
 def test_a_write_goes_on_without_a_frozen_follower_only_with_the_key(c, level):
     log = Log(c, {"min.insync.replicas": 2}, (1, 2, 3))

@@ -47,6 +47,7 @@ def size(log, *brokers):
 
 
 @covers(*(f"{side}.replication.throttled.{key}" for side in SIDES for key in ("rate", "replicas")))
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("side", SIDES)
 def test_all_streams_of_a_broker_share_the_rate(c, side):
     log = throttled_log(c, side, RATE, (1,), partitions=6, kilobytes=1000)
@@ -83,6 +84,7 @@ def test_small_batches_get_as_much_of_a_leaders_rate_as_large_ones():
         assert copied(1) > 350_000
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("lifted", ["rate", "replicas"])
 @pytest.mark.parametrize("side", SIDES)
 def test_a_starved_replica_delays_nothing_else_and_resumes_when_the_throttle_is_lifted(c, side, lifted):

@@ -109,6 +109,7 @@ def test_every_fetch_starts_with_the_next_record(either, topic):
                     assert batches and batches == expected[: len(batches)], (offset, node, max_bytes)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("isolation", ["read_uncommitted", "read_committed"])
 def test_librdkafka_reaches_the_end(either, isolation):
     config = {"bootstrap.servers": either.bootstrap, "group.id": "unused", "isolation.level": isolation}
@@ -130,6 +131,7 @@ def test_librdkafka_reaches_the_end(either, isolation):
     assert positions == ends | {"expired-tombstone": received["expired-tombstone"][-1] + 1}
 
 
+@pytest.mark.mostly_slow
 def test_list_offsets_finds_only_records(either):
     def lookup(topic, timestamp):
         topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Timestamp": timestamp}]}]

@@ -131,6 +131,7 @@ SETTINGS = [
 
 
 @covers(*(key for setting in SETTINGS for key in setting[:2]))
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(("key", "default", "others", "outcomes"), SETTINGS)
 def test_a_topic_setting_and_its_broker_default(c, key, default, others, outcomes):
     def check(log, offsets):
@@ -209,6 +210,7 @@ def test_a_small_buffer_takes_more_rounds(c):
     assert log.broker.log().count(f"{log.name}-0] Compacted") == 6
 
 
+@pytest.mark.slow
 def test_the_buffer_is_returned_to_the_system(c):
     def megabytes(field):
         status = pathlib.Path(f"/proc/{log.broker.pid}/status").read_text()

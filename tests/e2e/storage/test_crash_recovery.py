@@ -77,6 +77,7 @@ def test_an_unwritten_page_is_a_torn_tail_and_the_batches_after_it_are_kept(c, s
     assert "records_lost" in kinds(c, log.name, 1)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("follower", ["has more", "has less", "stays down"])
 def test_a_last_leader_that_lost_committed_records_leads_only_if_no_follower_has_more(c, follower):
     log, other = Log(c, replicas=(1, 2)), c.brokers[2]
@@ -215,6 +216,7 @@ def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(c, missed):
     assert {value for _, value in read_all(returning.kafka, log.name)} == {b"fresh"}
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(
     ("removed", "marker"),
     [(files, "current") for files in ["*", "*-*", "*-0 *-offset-checkpoint", "*-0"]] + [("*-*", "0.2.0")],
@@ -262,6 +264,7 @@ def test_an_older_copy_beside_the_last_clean_shutdown_marker_erases_no_record(c,
     assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("change", ["rm -r *; cp -a {old}/* .", "rm -rf *-0 *-offset-checkpoint"])
 def test_a_last_leader_with_outdated_logs_hands_over_even_after_another_crash(c, topic, tmp_path, change):
     outdated, intact = c.brokers[1], c.brokers[2]

@@ -96,6 +96,7 @@ def test_writes_do_not_wait_for_the_sync_of_a_closed_segment_that_is_missing(tmp
             assert raw.produce("lost", b"more")[0] == STORAGE_ERROR
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 def test_more_partitions_than_descriptors():
     flags = ["--partitions=200", "--open-files=160", "-Xminikafka.fast.failover.enable=true"]

@@ -32,6 +32,7 @@ def offsets(c, topic, node):
     return state["log_start_offset"], state["high_watermark"], state["log_end_offset"]
 
 
+@pytest.mark.slow
 @in_namespaces()
 def test_a_full_follower_waits_at_a_log_start_inside_a_batch(request, tmp_path):
     with SmallDisks(tmp_path, combined=False) as c:
@@ -63,6 +64,7 @@ def test_a_full_follower_waits_at_a_log_start_inside_a_batch(request, tmp_path):
         assert len(read_all(c.bootstrap, "t", start=1000)) == 800
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("segment", [SEGMENT, 1 << 30], ids=["closed_segments", "active_segment"])
 @in_namespaces()
 def test_delete_records_frees_a_full_follower(request, tmp_path, segment):
@@ -119,6 +121,7 @@ def restart_all(c):
         node.ready(60)
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 @pytest.mark.parametrize("combined", [True, False], ids=["combined", "separate"])
 @in_namespaces()
@@ -164,6 +167,7 @@ def test_the_documented_steps_free_three_full_disks(request, tmp_path, combined)
         assert not any("The replica is damaged" in node.log() for node in c.nodes)
 
 
+@pytest.mark.slow
 @in_namespaces()
 def test_delete_records_frees_full_disks_without_a_quorum(request, tmp_path):
     with SmallDisks(tmp_path, combined=False, size=3 * MIB) as c:
@@ -181,6 +185,7 @@ def test_delete_records_frees_full_disks_without_a_quorum(request, tmp_path):
         assert len(read_all(c.bootstrap, "t", start=1510, count=540)) == 540
 
 
+@pytest.mark.slow
 @in_namespaces()
 def test_groups_and_transactions_move_away_from_a_full_broker(request, tmp_path):
     config = {

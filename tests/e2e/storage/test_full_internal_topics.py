@@ -36,6 +36,7 @@ def initialize(producer, number):
     return producer.ask("InitProducerId", 4, request)["ErrorCode"]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(("write", "opens_first"), [(commit, False), (commit, True), (initialize, False)])
 def test_writes_resume_without_an_operator(tmp_path, write, opens_first, restarts):

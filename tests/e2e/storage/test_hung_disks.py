@@ -179,6 +179,7 @@ def test_a_slow_file_keeps_its_leader_and_starves_no_reader(c):
     assert c.partition("hung")["epoch"] == 0
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(
     ("broker", "calls"), [(1, WRITES), (1, "fdatasync"), (3, WRITES)], ids=["leader", "sync", "follower"]
 )

@@ -103,6 +103,7 @@ def assert_readable_without_an_end(c, end):
     assert done.returncode != 0 and "was not read to its end" in done.stderr
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize(("min_isr", "how"), [(1, "stop"), (2, "kill")])
 def test_a_disk_that_is_mounted_again_erases_no_record(c, min_isr, how):
     return_former_directory(c, min_isr, how)
@@ -136,6 +137,7 @@ def test_followers_that_start_late_lose_nothing_although_the_return_is_interrupt
     assert_nothing_is_lost(c)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("survivor", [True, False], ids=["one follower is gone", "both are gone"])
 @pytest.mark.parametrize("way_out", ["accept-data-loss", "unclean.leader.election.enable=true"])
 def test_explain_names_the_way_out_and_no_more_is_lost_than_necessary(c, way_out, survivor):
@@ -171,6 +173,7 @@ def test_explain_names_the_way_out_and_no_more_is_lost_than_necessary(c, way_out
         wait("it is explained", lambda it=subject: "Broker 1 lost committed records of t-0" in explain(c, it))
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("has_topic", [True, False])
 def test_an_unclean_election_of_a_former_directory_cuts_no_running_replica(c, has_topic):
     broker = c.brokers[3]
@@ -245,6 +248,7 @@ def test_a_truncation_after_an_unclean_election_is_reported_although_the_checkpo
     wait("it is explained", lambda: "Broker 1 may have lost committed records of t-0" in explain(c, "t"))
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("intact", [0, 100])
 def test_a_leader_that_has_lost_records_does_not_call_its_end_the_end(c, intact):
     leader = c.brokers[3]

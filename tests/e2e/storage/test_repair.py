@@ -83,6 +83,7 @@ def test_damage_found_at_start_is_repaired(c):
     assert produce_all(c.bootstrap, "cut-tail", [b"more"]) == [(b"more", None, len(VALUES))]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("damage", [flip, halve])
 def test_damage_found_by_a_read_moves_the_leader(c, topic, damage):
     damage(segments(fill(c, topic))[1])
@@ -236,6 +237,7 @@ def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
     assert c.brokers[2].get("/v1/state")["scrub_passes"] == 0, "a rate of 0 disables the scrub"
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("wipe", [False, True])
 def test_a_damaged_last_known_leader_hands_over_to_the_most_complete_replica(topic, wipe):
     with lab.Cluster("--controllers", "1") as c:

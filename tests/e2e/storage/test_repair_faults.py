@@ -131,6 +131,7 @@ def test_a_copy_that_has_passed_the_bad_batch_is_completed_from_the_old_files(c,
     assert [path.name.rsplit("-", 1)[1] for path in c.brokers[1].data.glob(f"{topic}-0.*")] == ["stray"]
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("remedy", ["unclean", "accept-data-loss"])
 def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(c, topic, remedy):
     node = c.brokers[1]

@@ -268,6 +268,7 @@ def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, l
     expect(button(page, "Delete topic")).to_have_count(0)
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("oldest_first", [True, False])
 def test_continued_scans_return_each_match_once(c, lab, topic, oldest_first):
     c.create(topic, [[1], [2], [3]])
