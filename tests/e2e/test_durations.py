@@ -63,6 +63,13 @@ def test_each_test_is_in_one_shard_and_a_group_stays_whole(run_suite):
     assert shards == [["new", "d", "e", "c"], ["a", "b"]]
 
 
+def test_recording_leaves_the_next_shard_as_it_was(run_suite, tmp_path):
+    recorded = tmp_path / "recorded.txt"
+    for number in (1, 2):
+        run_suite(f"--shard={number}/2", f"--record-durations={recorded}")
+    assert durations.load(recorded).keys() == {f"test_suite.py::test_{name}" for name in [*SECONDS, "new"]}
+
+
 def test_shards_divide_the_selected_tests(run_suite):
     assert passed(run_suite("--shard=2/2", "-k", "test_a or test_b")) == ["b"]
 
@@ -78,5 +85,5 @@ def test_storing_keeps_the_tests_that_did_not_run_and_forgets_deleted_ones(tmp_p
     file = tmp_path / "durations.txt"
     file.write_text(f"9 {this}\n7 {other}\n8 e2e/test_durations.py::deleted\n8 e2e/deleted.py::test\n")
 
-    durations.store(file, {this: 11.6})
+    durations.store(file, {this: 12})
     assert durations.load(file) == {this: 12, other: 7}

@@ -1,7 +1,12 @@
-"""A pytest plugin that orders the process tests by their stored durations, and splits them into shards."""
+"""A pytest plugin that orders the process tests by their stored durations, and splits them into shards.
+
+A run only records what it measures. If it changed the stored durations, the next shard would be dealt differently,
+and some tests would run in none. `durations.py FILE` stores the recorded ones.
+"""
 
 import collections
 import pathlib
+import sys
 from collections.abc import Iterator, Sequence
 
 import pytest
@@ -14,11 +19,12 @@ SHORT_SECONDS = 2
 CPU_GROUP = "cpu"
 
 measured: dict[str, float] = collections.defaultdict(float)
+skipped: set[str] = set()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--shard", metavar="K/N", help="run the Kth of N shares that take about equally long")
-    parser.addoption("--store-durations", action="store_true", help=f"update {FILE.name} from this run")
+    parser.addoption("--record-durations", metavar="FILE", help="append the durations of this run")
 
 
 def load(file: pathlib.Path) -> dict[str, int]:
@@ -31,9 +37,9 @@ def is_defined(test: str) -> bool:
     return (TESTS / path).exists() and f"def {name}(" in (TESTS / path).read_text()
 
 
-def store(file: pathlib.Path, new: dict[str, float]) -> None:
+def store(file: pathlib.Path, new: dict[str, int]) -> None:
     """Replaces the durations of the tests that have run, and forgets those of deleted tests."""
-    durations = load(file) | {test: round(seconds) for test, seconds in new.items()}
+    durations = load(file) | new
     kept = sorted(test for test, seconds in durations.items() if seconds > SHORT_SECONDS and is_defined(test))
     file.write_text("".join(f"{durations[test]} {test}\n" for test in kept))
 
@@ -116,10 +122,20 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    if not report.skipped:
-        measured[plain_id(report.nodeid)] += report.duration
+    measured[plain_id(report.nodeid)] += report.duration
+    if report.skipped:
+        skipped.add(plain_id(report.nodeid))
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    if session.config.getoption("store_durations") and not hasattr(session.config, "workerinput"):
-        store(FILE, measured)
+    path = session.config.getoption("record_durations")
+    if path and not hasattr(session.config, "workerinput"):
+        with open(path, "a") as file:
+            file.writelines(f"{round(measured[test])} {test}\n" for test in measured.keys() - skipped)
+
+
+if __name__ == "__main__":
+    recorded = pathlib.Path(sys.argv[1])
+    if not recorded.exists():
+        sys.exit(f"{recorded} does not exist: run some process tests with tests/run first")
+    store(FILE, load(recorded))
