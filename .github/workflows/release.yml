@@ -24,11 +24,12 @@ jobs:
       - id: read
         run: sed -n '/^\[workspace.package]/,/^$/s/^version = "\(.*\)"/version=\1/p' Cargo.toml >>"$GITHUB_OUTPUT"
       - name: Compare the tag with Cargo.toml and the changelog
-        if: github.event_name == 'push'
         env:
           VERSION: ${{ steps.read.outputs.version }}
         run: |
-          [ "$GITHUB_REF_NAME" = "v$VERSION" ] || { echo "::error::Cargo.toml has version $VERSION"; exit 1; }
+          if [ "$GITHUB_REF_TYPE" = tag ]; then
+            [ "$GITHUB_REF_NAME" = "v$VERSION" ] || { echo "::error::Cargo.toml has version $VERSION"; exit 1; }
+          fi
           grep -Fx "## $VERSION" CHANGELOG.md || { echo "::error::CHANGELOG.md has no section $VERSION"; exit 1; }
 
   gate:

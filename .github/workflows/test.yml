@@ -72,6 +72,19 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run platforms
 
+  # The gate optimises some crates. This has the build of a newcomer, whose nodes are the slowest.
+  readme:
+    if: inputs.full
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked
+      - run: python3 tests/platforms/first_failure.py target/debug/minikafka
+      - run: cargo test --locked --workspace
+
   readme-on-macos:
     if: inputs.full
     runs-on: macos-15
