@@ -52,8 +52,11 @@ class Release:
         command += [f"--config={setting}" for setting in shortest_build(sources)]
         subprocess.run(command, cwd=sources, env=os.environ | {"MINIKAFKA_COMMIT": self.commit}, check=True)
 
-        self.binary.parent.mkdir(exist_ok=True)
-        (target / "debug" / "minikafka").rename(self.binary)
+        # The binary appears whole or not at all.
+        self.binary.parent.mkdir(parents=True, exist_ok=True)
+        unfinished = self.binary.with_suffix(f".{os.getpid()}")
+        shutil.copy(target / "debug" / "minikafka", unfinished)
+        unfinished.rename(self.binary)
 
 
 def shortest_build(sources: pathlib.Path) -> list[str]:
@@ -75,9 +78,8 @@ LEVEL_0 = Release("0.2.0", "fdf76a1", "MINIKAFKA_TEST_LEVEL_0_BIN")
 
 def main() -> None:
     releases = [PREVIOUS] if sys.argv[1:] == ["previous"] else [PREVIOUS, FORMAT_8, LEVEL_1, LEVEL_0]
-    CACHE.mkdir(parents=True, exist_ok=True)
-    # Beside the cache, so that a binary appears there whole or not at all.
-    with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+    # Inside the clone, Cargo would read its .cargo/config.toml.
+    with tempfile.TemporaryDirectory(prefix="minikafka-releases-") as scratch:
         for release in releases:
             release.build(pathlib.Path(scratch))
 
