@@ -89,6 +89,7 @@ def test_every_reader_of_a_workload_gets_every_record():
     assert in_memory.returncode == 2 and "cold-read needs a disk" in in_memory.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_writes_stand_still_and_go_on_when_a_leader_stops():
     found = bench("failover", "--events", "stop,kill-controller", "--trials", 1)

@@ -121,6 +121,7 @@ def test_offsets_log_dirs_quorum_and_features(c, topic):
     assert levels["eligible.leader.replicas.version"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.short_timers
 def test_a_leader_falls_and_comes_back(c, topic):
     """Watched, told by its epochs, and elected again by hand."""

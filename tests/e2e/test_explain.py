@@ -43,6 +43,7 @@ def test_nothing_stands_in_the_way(c, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.short_timers
 def test_no_leader(c, topic):
     c.create(topic, [[3, 2]], min_insync_replicas=1)
@@ -68,6 +69,7 @@ def test_leader_deposed(c, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"lost", timeout=500)[0] in (7, 6)
 
 
+@pytest.mark.slow
 @pytest.mark.short_timers
 def test_follower_slow(c, topic):
     """Alive, in the ISR, and not fetching: it will be dropped, and the write succeeds then."""

@@ -187,7 +187,6 @@ def check_one_goes_and_three_are_needed(cell):
     assert stopped or one.gone - one.begun > SESSION - HEARTBEAT * 2
 
 
-@pytest.mark.mostly_slow
 @pytest.mark.parametrize("run", range(RUNS))
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("layout", ["isolated", "combined"])

@@ -49,6 +49,7 @@ def test_an_unused_rule_warns_and_a_crash_fails(tmp_path):
     check_cases(tmp_path, VERDICTS, 18)
 
 
+@pytest.mark.slow
 def test_the_strict_option_fails_only_a_rule_that_certainly_never_hit(tmp_path):
     verdicts = VERDICTS | {"unused": "call failed .*rule .* never hit .*"}
     selection = "misspelled or optional or skipped or cleared"

@@ -53,6 +53,7 @@ def test_the_manual_quotes_the_examples():
             assert " ".join(paragraph.split()) in source
 
 
+@pytest.mark.slow
 def test_the_loop_leaves_after_an_error_and_a_signal_and_commits_what_it_has_printed(c):
     c.create("t", [[1]], min_insync_replicas=1)
     assert not send(producer(c.bootstrap), "t", count=3)
@@ -66,6 +67,7 @@ def test_the_loop_leaves_after_an_error_and_a_signal_and_commits_what_it_has_pri
     assert offsets_and_members(c, "example") == ([3], 0)
 
 
+@pytest.mark.slow
 def test_the_workers_copy_what_the_web_handler_has_stored(c, request):
     c.create("orders", [[1], [2]], min_insync_replicas=1)
     c.create("copies", [[3]], min_insync_replicas=1)

@@ -30,6 +30,7 @@ def rotate(node, topic):
     eventually("the log is rotated", lambda: (node.data / "server.log").stat().st_size < MAX_BYTES, 30)
 
 
+@pytest.mark.slow
 def test_no_line_is_lost_and_two_earlier_files_are_kept(node):
     fill(node, left=2000)
     for number in range(30):

@@ -133,6 +133,7 @@ def test_the_cases_of_one_node(place: Place) -> None:
         assert 'payload: {"version"' in dump and "skipping" not in dump
 
 
+@pytest.mark.slow
 def test_the_cases_of_the_performance_tools(place: Place) -> None:
     play(place, 781, *range(783, 800), *range(820, 840))
     for group in re.findall(r"(?m)^[a-z]\S+", RECORDED[900].stdout):

@@ -78,6 +78,7 @@ def test_a_request_whose_values_add_up_is_refused(c):
     assert (results[0]["ErrorCode"], results[-1]["ErrorCode"]) == (0, INVALID_REQUEST)
 
 
+@pytest.mark.slow
 def test_a_result_that_is_too_large_for_the_broker_is_not_requested_again(c):
     request = {"TopicNames": [f"{n:n<30000}" for n in range(2600)], "TimeoutMs": 20000}
     key = codec.BY_NAME["DeleteTopics"]

@@ -152,6 +152,7 @@ def test_damaged_voters_are_readmitted_and_a_lost_quorum_is_recovered(flags):
         assert identities == {node: (node.data / "meta.properties").read_text() for node in identities}
 
 
+@pytest.mark.slow
 def test_damage_in_a_directory_of_the_first_release_is_found(tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / "format-1-killed.tar.gz", "-C", tmp_path], check=True)
     flip(tmp_path / "controller-101" / SEGMENT, -3)

@@ -42,6 +42,7 @@ def cordons(c):
     return [it["id"] for it in c.json("cluster info")["brokers"] if it["cordoned"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "force"),
     [

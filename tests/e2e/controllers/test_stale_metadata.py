@@ -5,6 +5,7 @@ import time
 
 import cluster as lab
 import confluent_kafka
+import pytest
 from clients import TOPIC, configure, produce_all, read_all
 from config_support import Log
 from metrics import Metrics
@@ -65,6 +66,7 @@ def test_retention_pauses_while_the_controllers_are_unreachable():
         lab.eventually("retention has resumed", lambda: log_start(c, "brief") == 1, 30)
 
 
+@pytest.mark.slow
 def test_a_restarted_broker_refuses_a_controller_that_lost_its_data(tmp_path):
     with lab.Cluster(*SMALL) as c:
         broker, controller = c.brokers[1], c.controllers[101]

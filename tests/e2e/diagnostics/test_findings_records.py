@@ -133,6 +133,7 @@ def test_three_offsets_replicas_on_one_broker():
             consumer.close()
 
 
+@pytest.mark.slow
 def test_an_open_transaction_in_one_of_twelve_partitions():
     with Cluster("--brokers=3", "--controllers=1", config=SINGLE_REPLICAS) as c:
         c.create("orders", [[1 + index % 3] for index in range(12)])

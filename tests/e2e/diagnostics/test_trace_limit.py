@@ -1,5 +1,6 @@
 """A broker keeps only its last steps of traced writes, also if it never appends one as a leader."""
 
+import pytest
 from cluster import Cluster, eventually
 from findings import producer, send
 
@@ -19,6 +20,7 @@ def count_steps(broker, trace):
     return sum(step["node"] == f"broker {broker.id}" for step in steps)
 
 
+@pytest.mark.slow
 def test_a_follower_forgets_old_steps(topic):
     with Cluster("--brokers=2", "--controllers=1") as c:
         c.create(topic, [[1, 2]], min_insync_replicas=2)

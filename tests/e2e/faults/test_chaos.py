@@ -121,6 +121,7 @@ def test_a_disruption_fails_the_run(tmp_path):
         assert run.verdict("failed", 1)["disruptions"]["count"] >= 2
 
 
+@pytest.mark.slow
 def test_a_single_node_serves_new_clients_through_a_sleep_and_a_stop(tmp_path):
     with chaos(tmp_path, "--seed 1 --single-node --only sleep,stop-all --faults 2 --rate 50") as run:
         assert run.verdict("passed", 0)["faults_by_kind"] == {"sleep": 1, "stop-all": 1}
@@ -271,6 +272,7 @@ def test_a_second_ctrl_c_is_no_pass(tmp_path):
         assert run.verdict("inconclusive", 130)["replicas_checked"] == 0
 
 
+@pytest.mark.slow
 def test_a_node_that_exits_fails_the_run(tmp_path):
     with chaos(tmp_path, "--only slow-disk --duration 1h --rate 500") as run:
         run.wait_for("ready")

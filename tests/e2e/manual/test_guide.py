@@ -94,6 +94,14 @@ def test_an_experiment_starts_its_own_cluster_and_leaves_nothing_behind(tmp_path
 
 
 @pytest.mark.slow
+def test_the_cluster_of_an_experiment_has_racks(tmp_path):
+    result = minikafka(
+        "lab scenario follower-reads", cwd=tmp_path, env={"TMPDIR": str(tmp_path)}, timeout=None
+    )
+    assert "rack" in result.stdout and not list(tmp_path.iterdir()), result
+
+
+@pytest.mark.slow
 def test_the_straggler_experiment_prints_what_the_guide_shows(tmp_path):
     [english, chinese] = (blocks(it / "9-isr-or-quorum.md", "text benchmark") for it in (GUIDE, GUIDE / "zh"))
     assert english == chinese
@@ -112,6 +120,7 @@ def test_an_interrupted_experiment_leaves_nothing_behind(tmp_path):
     eventually("no node runs", lambda: not processes_with("cmdline", tmp_path), 20)
 
 
+@pytest.mark.slow
 def test_an_experiment_uses_a_running_lab_and_shows_in_its_ui(tmp_path):
     with Cluster("--lab", timers=TIMERS) as cluster:
         flags = ["--data-dir", str(cluster.brokers[1].data.parent), "-o", "json"]

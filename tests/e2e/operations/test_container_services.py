@@ -151,6 +151,7 @@ def test_without_a_fixed_key_the_web_ui_is_read_only(request, containers, monkey
     )
 
 
+@pytest.mark.slow
 @in_namespaces()
 def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch):
     monkeypatch.setenv("MINIKAFKA_UI_PORT", "9442")
@@ -272,6 +273,7 @@ def test_the_web_ui_reads_records_behind_a_published_port(request, containers, c
     assert_the_ui_shows_and_guards(containers, "a", nodes=1)
 
 
+@pytest.mark.slow
 @in_namespaces()
 def test_the_printed_lines_turn_zookeeper_brokers_into_one_cluster(request, containers):
     def own(number):

@@ -110,6 +110,7 @@ def test_one_upgraded_broker_is_enough() -> None:
         await_risks(c, 1, quorum="controller 2 does not respond", min_isr="broker 2 does not respond")
 
 
+@pytest.mark.slow
 def test_two_operators_who_wait_for_the_same_node_are_released_in_turn() -> None:
     with Cluster("--combined", timers=TIMERS) as c, ThreadPoolExecutor() as pool:
         c.create("orders", [[1, 2, 3]], min_insync_replicas=2)

@@ -122,6 +122,7 @@ def test_only_silence_closes_a_connection(tmp_path):
         assert [connection.read() for connection in silent] == ["closed"] * 3
 
 
+@pytest.mark.slow
 def test_a_batch_above_the_default_request_size_replicates(tmp_path):
     size, limit = 112_000_000, 120_000_000
     with Standalone(tmp_path) as c:

@@ -207,6 +207,7 @@ def test_concurrent_fetches_do_not_take_the_same_free_bytes(stalled):
     assert stalled.metric(UNSENT) < BUDGET + len(readers) * MIB
 
 
+@pytest.mark.slow
 def test_a_response_does_not_keep_the_batches_that_did_not_fit():
     def memory():
         status = pathlib.Path(f"/proc/{log.broker.pid}/status").read_text()

@@ -165,6 +165,7 @@ def test_only_partitions_that_exist_count_as_fetched(c):
     )
 
 
+@pytest.mark.slow
 def test_a_stalled_read_with_a_large_limit_leaves_others_their_bytes(c):
     stalled, other = Log(c), Log(c)
     for log in (stalled, other, other):

@@ -62,6 +62,7 @@ def assert_settled(log, replicas):
     eventually(f"replicas {replicas} and no throttle", lambda: state() == (replicas, []), 20)
 
 
+@pytest.mark.slow
 def test_reassign_shows_progress_and_removes_its_throttle(c, log):
     printed = minikafka(
         f"partition reassign {log.name} -p 0 --replicas 3,2 --throttle 700000", bootstrap=c.bootstrap

@@ -140,6 +140,7 @@ def with_distant_follower(c):
     return log, writer
 
 
+@pytest.mark.slow
 def test_only_a_safe_to_stop_that_waits_ends_a_hold(c):
     log, writer = with_distant_follower(c)
     for words in (["safe-to-stop", "2", "--timeout=0s"], ["healthy", "--timeout=2s"]):

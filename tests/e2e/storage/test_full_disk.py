@@ -259,6 +259,7 @@ def test_a_leader_without_descriptors_hands_over():
         assert produce_all(c.bootstrap, "t", [b"after"]) == [(b"after", None, 1)]
 
 
+@pytest.mark.slow
 @in_namespaces()
 def test_preallocated_space_is_released_by_a_roll_and_on_a_full_disk(request, tmp_path):
     with SmallDisks(tmp_path, combined=False, size=16 * MIB) as c:

@@ -161,6 +161,7 @@ def test_the_pages(c: Cluster, locale: str) -> None:
         expect(page.locator("#group-list td")).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_a_lagging_replica_neither_stops_nor_hides_a_deletion(tmp_path):
     with Cluster("--lab", "--brokers=2", "--controllers=1", timers=TIMERS) as c:
         c.create("t", [[1, 2]] * 70)
