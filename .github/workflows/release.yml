@@ -38,6 +38,13 @@ jobs:
     with:
       part: gate
 
+  # No image is pushed before one has formed a cluster.
+  compose:
+    needs: version
+    uses: ./.github/workflows/part.yml
+    with:
+      part: compose
+
   # Nothing waits for this. Add it to the `needs` of `draft` once it has passed on GitHub's runners.
   full-suite:
     needs: version
@@ -133,7 +140,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
 
   registry:
-    needs: [version, draft]
+    needs: [version, draft, compose]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

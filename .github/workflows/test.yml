@@ -12,7 +12,7 @@ on:
         type: boolean
         required: true
       without-gate:
-        description: Leave out the gate, which the caller runs itself
+        description: Leave out the gate and the Compose test, which the caller runs itself
         type: boolean
         default: false
   workflow_dispatch:
@@ -34,6 +34,12 @@ jobs:
     uses: ./.github/workflows/part.yml
     with:
       part: gate
+
+  compose:
+    if: ${{ !inputs.without-gate }}
+    uses: ./.github/workflows/part.yml
+    with:
+      part: compose
 
   list-parts:
     if: inputs.full
