@@ -7,6 +7,7 @@ import pytest
 from clients import ask, codec
 from cluster import Cluster, eventually, probe
 from confluent_kafka import Consumer, Producer, TopicPartition
+from group_support import Group
 from lab_client import Lab, request
 from metrics import Metrics
 from runner import minikafka
@@ -331,11 +332,10 @@ def test_markers_and_aborted_records_are_no_lag(c, mk, topic):
         producer.produce(topic, b"x")
         producer.flush()
         finish()
-    consumer = Consumer({"bootstrap.servers": c.bootstrap, "group.id": topic})
-    consumer.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
+    group = Group(c, topic)
+    group.commit_eventually(topic, 0)
     assert f"committed offset 0 of {topic}-0" in mk("wait", "lag", topic, "--timeout", 3, code=5)
-    consumer.commit(offsets=[TopicPartition(topic, 0, 1)], asynchronous=False)
-    consumer.close()
+    group.commit_eventually(topic, 1)
     assert "has no lag" in mk("wait", "lag", topic)
 
 

@@ -67,6 +67,8 @@ def seed(bootstrap: str) -> None:
             producer.produce(topic, value, b"word", headers=[("n", struct.pack(">i", 5)), ("none", None)])
     assert producer.flush(60) == 0
     consumer = Consumer({**config, "group.id": "billing"})
+    # This waits for the coordinator to load. A commit would give up after two retries.
+    consumer.committed([TopicPartition("longs", 0)], 60)
     consumer.commit(offsets=[TopicPartition("longs", 0, 2)], asynchronous=False)
     consumer.close()
     producer = Producer({**config, "transactional.id": "payer"})

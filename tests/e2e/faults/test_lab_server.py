@@ -12,6 +12,7 @@ import clients
 import pytest
 from cluster import BINARY, Cluster, eventually, free_base
 from confluent_kafka import Consumer, TopicPartition
+from group_support import Group
 from lab_client import TIMERS, Lab, polls, request
 from runner import minikafka
 
@@ -149,8 +150,7 @@ def test_killing_the_leader_by_name(c, lab):
 def test_group_lag(c, lab):
     c.create("billed", [[1, 2, 3]])
     clients.produce_all(c.bootstrap, "billed", [b"x"] * 10)
-    with contextlib.closing(Consumer({"bootstrap.servers": c.bootstrap, "group.id": "billing"})) as consumer:
-        consumer.commit(offsets=[TopicPartition("billed", 0, 3)], asynchronous=False)
+    Group(c, "billing").commit_eventually("billed", 3)
     group = lab.until("the lag shows", lambda t: t["groups"]["billing"]["lag"] == 7)["groups"]["billing"]
     assert group["partitions"] == [{"topic": "billed", "partition": 0, "committed": 3, "lag": 7}]
 

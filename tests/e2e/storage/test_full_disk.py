@@ -216,6 +216,9 @@ def test_groups_and_transactions_move_away_from_a_full_broker(request, tmp_path)
             topics = [topic for topic in c.metadata()["Topics"] if topic["Name"] != "sole"]
             return {it["Name"] for it in topics if any(p["LeaderId"] == 1 for p in it["Partitions"])}
 
+        # This waits for the coordinators to load. A commit would give up after two retries.
+        for group in groups:
+            group.committed([confluent_kafka.TopicPartition("elsewhere", 0)], 60)
         commit(1)
         for producer in producers:
             producer.init_transactions(30)

@@ -13,6 +13,7 @@ import web
 from cluster import BINARY, Cluster, eventually
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from crashes import node_process
+from group_support import Group
 from lab_client import Lab
 from namespaces import in_namespaces
 from runner import minikafka
@@ -45,8 +46,7 @@ def consumer(c: Cluster, group: str) -> Iterator[Consumer]:
 
 
 def commit(c: Cluster, group: str, offset: int) -> None:
-    with consumer(c, group) as committer:
-        committer.commit(offsets=[TopicPartition("t", 0, offset)], asynchronous=False)
+    Group(c, group).commit_eventually("t", offset)
 
 
 def assert_chinese(page: Any) -> None:

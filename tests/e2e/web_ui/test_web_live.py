@@ -7,7 +7,7 @@ import clients
 import pytest
 import web
 from cluster import LAB, Cluster, eventually
-from confluent_kafka import Consumer, TopicPartition
+from group_support import Group
 from web import button, expect, lane
 
 TIMERS = LAB | {
@@ -99,9 +99,7 @@ def test_a_hidden_tab_records_only_on_request(page):
 def test_group_lag_is_shown_under_a_name_with_markup(page, c, topic):
     c.create(topic, [[1, 2, 3]])
     clients.produce_all(c.bootstrap, topic, [b"x"] * 20)
-    consumer = Consumer({"bootstrap.servers": c.bootstrap, "group.id": "<b>billing</b>\u202e"})
-    consumer.commit(offsets=[TopicPartition(topic, 0, 6)], asynchronous=False)
-    consumer.close()
+    Group(c, "<b>billing</b>\u202e").commit_eventually(topic, 6)
     expect(page.locator("#groups summary")).to_have_text(r"<b>billing</b>\u202e")
     expect(page.locator("#groups b")).to_have_text("14")
 
