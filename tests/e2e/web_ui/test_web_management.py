@@ -11,6 +11,7 @@ from clients import produce_all
 from cluster import Cluster, eventually
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from group_support import Group
 from lab_client import Lab
 from runner import minikafka
 from web import button, expect
@@ -117,6 +118,7 @@ def test_the_recording_keeps_the_partitions_with_the_most_lag(c: Cluster) -> Non
     admin = AdminClient({"bootstrap.servers": c.bootstrap})
     offsets = [TopicPartition("t", index, 0) for index in range(50)]
     for name in map(str, range(100)):
+        Group(c, name)  # waits for its coordinator to load
         admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(name, offsets)])[name].result()
     for group in Lab.of(c).until("all are listed", lambda it: len(it["groups"]) == 100)["groups"].values():
         assert (len(group["partitions"]), group["omitted_partitions"], group["lag"]) == (20, 30, 1)
