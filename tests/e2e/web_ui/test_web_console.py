@@ -55,9 +55,10 @@ def page(browser, lab):
 
 
 def commit(c, group, topic, offset):
-    if offset is not None:
-        Group(c, group).commit_eventually(topic, offset)
+    Group(c, group)  # waits for its coordinator to load
     with contextlib.closing(Consumer({"bootstrap.servers": c.bootstrap, "group.id": group})) as consumer:
+        if offset is not None:
+            consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
         return consumer.committed([TopicPartition(topic, 0)], 30)[0].offset
 
 

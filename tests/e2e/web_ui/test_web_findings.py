@@ -46,7 +46,9 @@ def consumer(c: Cluster, group: str) -> Iterator[Consumer]:
 
 
 def commit(c: Cluster, group: str, offset: int) -> None:
-    Group(c, group).commit_eventually("t", offset)
+    Group(c, group)  # waits for its coordinator to load
+    with consumer(c, group) as committer:
+        committer.commit(offsets=[TopicPartition("t", 0, offset)], asynchronous=False)
 
 
 def assert_chinese(page: Any) -> None:
