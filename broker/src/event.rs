@@ -63,6 +63,7 @@ impl Event {
                         | LogEvent::ReplicaDamaged { .. }
                         | LogEvent::RepairBlocked { .. }
                         | LogEvent::FormerDirectory { .. }
+                        | LogEvent::OutdatedDirectory { .. }
                         | LogEvent::RepairAbandoned { .. }
                 ) | Event::Broker(BrokerEvent::Node(
                     NodeEvent::DiskHung { .. } | NodeEvent::TopicCreationRefused { .. }

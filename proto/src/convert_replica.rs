@@ -122,6 +122,7 @@ impl From<&PartitionFetch> for FetchPartition {
             set_aside_end_offset: fetch.set_aside.map_or(0, |(_, end)| end.0),
             generation: fetch.generation,
             cannot_append: false,
+            is_new_log: false,
         }
     }
 }

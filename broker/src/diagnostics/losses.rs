@@ -40,6 +40,15 @@ impl Losses {
         self.by_partition.lock().remove(&(topic.to_owned(), partition));
     }
 
+    /// The wanted topics that have a recent loss.
+    pub(crate) fn topics(&self, now: Mono, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+        let losses = self.by_partition.lock();
+        let recent = losses.iter().filter(|(_, loss)| now.since(loss.time) < REMEMBERED_FOR);
+        let mut topics = Vec::from_iter(recent.map(|((topic, _), _)| topic).filter(|topic| is_wanted(topic)));
+        topics.dedup();
+        topics.into_iter().cloned().collect()
+    }
+
     /// The recent losses in all partitions of `topic` or, if that is empty, of all topics.
     pub(crate) fn concerning(&self, topic: &str, now: Mono) -> Vec<Recent> {
         let broker = self.broker;

@@ -51,6 +51,7 @@ impl Explainer {
             refused_clients: self.diagnostics.refused_clients.list(),
             failed_writes: self.diagnostics.clients.failed_writes_within(FAILED_WRITES_KEPT_FOR, is_wanted),
             disk: Some(self.disk_evidence()),
+            topics_with_losses: self.diagnostics.losses.topics(self.clock.mono(), is_wanted),
         }
     }
 

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    AutoCreation, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics, Elapsed, Fetching,
-    FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node, PartitionQuery, Query, Recent,
-    ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics, TransactionDiagnostics,
+    AutoCreation, AwaitedDirectories, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics,
+    Elapsed, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node,
+    PartitionQuery, Query, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics,
+    TransactionDiagnostics,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
@@ -222,6 +223,9 @@ impl Explainer {
             incarnation: Some(self.registered.incarnation),
             ..ServiceDiagnostics::default()
         };
+        if query.topic.is_empty() {
+            service.awaited_directories = self.awaited_directories(image);
+        }
         if *query == PartitionQuery::health() || *query == PartitionQuery::all_replicas() {
             for hosted in self.partitions.all().iter().filter(|hosted| hosted.removes_stragglers()) {
                 service.removes_stragglers = true;
@@ -246,6 +250,18 @@ impl Explainer {
             service.min_isr.insert(hosted.topic.to_string(), hosted.settings().replica.min_insync_replicas);
         }
         service
+    }
+
+    /// It locks only the replicas whose repair is blocked.
+    fn awaited_directories(&self, image: &Image) -> BTreeMap<String, AwaitedDirectories> {
+        let blocked = self.logs.blocked_repairs().into_iter().filter_map(|at| self.partitions.get(at));
+        let awaited = blocked.filter_map(|hosted| {
+            let new = hosted.status(image).0.awaited_directories?;
+            let brokers = new.brokers.iter().map(|id| id.0).collect();
+            let key = partition_key(&hosted.topic, hosted.at.partition.0);
+            Some((key, AwaitedDirectories { brokers, is_every_replica: new.is_every_replica }))
+        });
+        awaited.collect()
     }
 
     /// The partitions that this broker leads with too small an ISR. It locks no replica.

@@ -185,6 +185,7 @@ impl FollowerStream {
                     set_aside: fetch.set_aside,
                     generation: fetch.generation,
                     cannot_append: wanted.cannot_append,
+                    is_new: wanted.is_new_log,
                 };
                 Ok((fetch.partition, position))
             })

@@ -44,6 +44,8 @@ pub(crate) enum Election {
     Preferred,
     /// Elect any live replica if there is no leader; records that it lacks are lost
     Unclean,
+    /// Go on without the earlier records where every replica is on a new data directory
+    Empty,
 }
 
 #[derive(Debug, Args)]

@@ -1,10 +1,13 @@
 //! `minikafka leader`: triggers elections and lists the leader epochs of a partition.
 
-use minikafka_client::{Client, ElectionType, Error, OffsetSpec};
-use minikafka_command::{Failure, Kind, Outcome, Output, connect, describe_permitted, print_line, run};
+use minikafka_client::{BrokerError, Client, ElectionType, Error, OffsetSpec};
+use minikafka_command::{
+    Failure, Kind, Outcome, Output, connect, connect_with_brokers, describe_permitted, print_line, run,
+};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
+use super::release::{release_empty, release_unclean};
 use crate::args::{Election, Leader, LeaderElect, LeaderHistory};
 use crate::table::Table;
 
@@ -40,14 +43,40 @@ async fn partitions(args: &LeaderElect, client: &Client) -> Outcome<Option<Vec<(
     Ok(Some(partitions))
 }
 
-async fn elect(args: &LeaderElect) -> Outcome {
-    let client = connect(&args.connection, &[]).await?;
-    let election = match args.election {
-        Election::Preferred => ElectionType::Preferred,
-        Election::Unclean => ElectionType::Unclean,
-    };
+/// Returns the outcome for each selected partition or, with `--all`, for those that needed an election.
+async fn run_elections(
+    args: &LeaderElect,
+) -> Outcome<Vec<((String, PartitionIndex), Result<(), BrokerError>)>> {
+    let (client, brokers) = connect_with_brokers(&args.connection).await?;
     let wanted = partitions(args, &client).await?;
-    let results = client.admin().elect_leaders(election, wanted.as_deref()).await?;
+
+    let (mut results, mut released) = match args.election {
+        Election::Preferred => {
+            return Ok(client.admin().elect_leaders(ElectionType::Preferred, wanted.as_deref()).await?);
+        }
+        Election::Unclean => {
+            let results = client.admin().elect_leaders(ElectionType::Unclean, wanted.as_deref()).await?;
+            (results, release_unclean(args, &client, &brokers).await)
+        }
+        Election::Empty => {
+            let code = ErrorCode::ElectionNotNeeded;
+            let not_needed = BrokerError { code, number: code.code(), message: None };
+            let results = wanted.into_iter().flatten().map(|partition| (partition, Err(not_needed.clone())));
+            (results.collect(), release_empty(args, &client, &brokers).await?)
+        }
+    };
+
+    for (partition, result) in &mut results {
+        if let Some(release) = released.remove(partition) {
+            *result = release;
+        }
+    }
+    results.extend(released);
+    Ok(results)
+}
+
+async fn elect(args: &LeaderElect) -> Outcome {
+    let results = run_elections(args).await?;
     let (mut lines, mut objects, mut failure) = (Vec::new(), Vec::new(), None);
     for ((topic, partition), result) in results {
         let (word, error) = match result {

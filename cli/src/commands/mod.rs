@@ -22,6 +22,7 @@ mod offsets;
 mod partition;
 mod produce;
 mod quorum;
+mod release;
 mod topic;
 mod trace;
 mod voters;

@@ -44,6 +44,8 @@ pub struct Evidence {
     /// One entry for each broker that reports it.
     pub disks: Vec<DiskEvidence>,
     pub topics: BTreeMap<String, TopicEvidence>,
+    /// The topics that a broker knows to have lost committed records, or that may have.
+    pub topics_with_losses: BTreeSet<String>,
     pub groups: GroupReports,
     /// How many partitions of the offsets topic have no leader, so that their groups are unknown.
     pub missing_coordinators: usize,

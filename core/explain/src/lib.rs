@@ -78,10 +78,10 @@ pub use log_history::{LogHistory, LogOffsets};
 pub use problems::{diagnose_cluster, internal_topic_problems, node_problems, problems};
 pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{
-    AddressFault, AddressFaultKind, AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics,
-    Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport,
-    PartitionDiagnostics, QuorumDiagnostics, Recent, RefusalReason, RefusedNode, ReplicaDiagnostics, Role,
-    ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace,
+    AddressFault, AddressFaultKind, AutoCreation, AwaitedDirectories, BrokerDiagnostics, BrokerLiveness,
+    ControllerDiagnostics, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics,
+    NodeReport, PartitionDiagnostics, QuorumDiagnostics, Recent, RefusalReason, RefusedNode,
+    ReplicaDiagnostics, Role, ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace,
 };
 pub use response::Response;
 pub use risks::{quorum_risk, setting_risk};

@@ -1,5 +1,7 @@
 //! Lists the root causes in a cluster. A write's verdict names one cause, often a consequence of these.
 
+use std::collections::BTreeSet;
+
 use minikafka_model::BrokerId;
 
 use crate::explanation::{Cause, Diagnosis, Problem, Source};
@@ -30,11 +32,18 @@ pub fn internal_topic_problems(reports: &[NodeReport]) -> Vec<Problem> {
 fn own_problems(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut problems = view.problems();
     problems.extend(view.voter_problems());
-    for (id, broker) in view.brokers.iter().filter(|(_, broker)| !broker.blocked_repairs.is_empty()) {
+    problems.extend(awaited_directories(view));
+    for (id, broker) in &view.brokers {
+        let awaited =
+            BTreeSet::from_iter(broker.service.awaited_directories.keys().map(|key| partition_name(key)));
+        let damaged = Vec::from_iter(broker.blocked_repairs.iter().filter(|name| !awaited.contains(*name)));
+        if damaged.is_empty() {
+            continue;
+        }
         let text = format!(
             "Broker {id} has the only eligible replica of {}, which is damaged or incomplete (see \"A blocked \
              repair\" in docs/operating/damage.md).",
-            some_names(&broker.blocked_repairs)
+            some_names(&damaged)
         );
         problems.push(on_broker(*id, Cause::ReplicaOffline, text));
     }
@@ -47,6 +56,39 @@ fn own_problems(view: &ClusterView<'_>) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Turns `topic:index` into `topic-index`.
+fn partition_name(key: &str) -> String {
+    key.replace(':', "-")
+}
+
+/// One problem for all partitions whose replicas are all on new directories, and one for those with only some.
+fn awaited_directories(view: &ClusterView<'_>) -> Vec<Problem> {
+    let describe = |is_every_replica: bool| {
+        let all = view.brokers.values().flat_map(|broker| &broker.service.awaited_directories);
+        let mut waiting = Vec::from_iter(all.filter(|(_, it)| it.is_every_replica == is_every_replica));
+        if waiting.is_empty() {
+            return None;
+        }
+
+        waiting.sort_by_key(|(key, _)| (key.starts_with("__"), *key));
+        let partitions = some_names(&Vec::from_iter(waiting.iter().map(|(key, _)| partition_name(key))));
+        let brokers = BTreeSet::from_iter(waiting.iter().flat_map(|(_, it)| &it.brokers));
+        let brokers = names(&Vec::from_iter(brokers));
+        let (holders, election) = if is_every_replica {
+            (format!("Any records of {partitions} are only in their previous ones"), "empty")
+        } else {
+            (format!("Their previous ones may have the only copies of records of {partitions}"), "unclean")
+        };
+        let text = format!(
+            "Brokers {brokers} have started on new data directories. {holders}, so these partitions wait. Restart \
+             the brokers on those directories: check log.dirs and its mount. If they are gone for good, accept the \
+             loss with `minikafka leader elect --all --type {election}`."
+        );
+        Some(Problem { cause: Cause::ReplicaOffline, node: None, text })
+    };
+    [true, false].into_iter().filter_map(describe).collect()
 }
 
 /// Describes the health of the nodes. `leaderless` names the partitions without a leader.

@@ -150,6 +150,18 @@ pub struct ServiceDiagnostics {
     /// Random, and drawn at its start. Absent before 0.4.0.
     #[serde(default)]
     pub incarnation: Option<u32>,
+    /// By `topic:index`, on a leader: the brokers on new directories, for whose previous ones the partition waits.
+    #[serde(default)]
+    pub awaited_directories: BTreeMap<String, AwaitedDirectories>,
+}
+
+/// Why a partition waits although all its brokers run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedDirectories {
+    /// The brokers that have started without its log.
+    pub brokers: Vec<i32>,
+    /// Whether no replica has kept its directory.
+    pub is_every_replica: bool,
 }
 
 /// A disk operation that does not return.

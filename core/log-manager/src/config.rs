@@ -95,6 +95,12 @@ pub enum SeededBug {
     UnfencedBeforeMarkIsSaved,
     /// One quick probe write makes a disk count as healthy.
     SlowOperationsForgotten,
+    /// A broker forgets at its next start that its logs are new.
+    NewLogsNotSaved,
+    /// A copy of the directory that has missed a run of its broker leads like any other.
+    OutdatedDirectoryTrusted,
+    /// A broker forgets at its next start that its directory has missed a run.
+    OutdatedDirectoryForgotten,
 }
 
 impl SeededBug {

@@ -59,6 +59,8 @@ pub enum LogEvent {
     RepairCompleted { topic: String, partition: i32, reason: String },
     /// The broker has started on a directory that it had before it ran on another.
     FormerDirectory { directory: String },
+    /// The broker has started on a directory that may have missed one of its runs.
+    OutdatedDirectory { last_broker_epoch: i64 },
     /// A leader goes on with a log that lacks committed records, or may lack them.
     RecordsLost { topic: String, partition: i32, reason: String },
 }
@@ -136,6 +138,14 @@ impl fmt::Display for LogEvent {
                     f,
                     "The log directory {directory} is a former directory of this broker, so its logs may be outdated. \
                      Each leads only after it has caught up, or all other replicas have reported"
+                );
+            }
+            LogEvent::OutdatedDirectory { last_broker_epoch } => {
+                return write!(
+                    f,
+                    "The log directory was last used in broker epoch {last_broker_epoch}, and this broker may have \
+                     registered since. Either a start was interrupted, or this is an outdated copy of the directory. \
+                     Each log leads only after it has caught up, or has waited a few seconds for the other replicas"
                 );
             }
             LogEvent::RecordsLost { topic, partition, reason } => {

@@ -43,6 +43,8 @@
 //! | `hangs.rs` | A disk operation does not return |
 //! | `manager/scrub.rs`, `repair/`, `manager/repair.rs` | A log is damaged |
 //! | `manager/former_directory.rs` | The broker returns to a disk that it had before |
+//! | `manager/new_directory.rs` | The broker starts without its logs |
+//! | `manager/outdated_directory.rs` | The broker starts on a copy that has missed one of its runs |
 //! | `manager/lost_metadata.rs` | The controllers were restored from an older copy |
 //!
 //! # Conventions
@@ -64,6 +66,7 @@ mod hangs;
 mod history_file;
 mod io_error;
 mod manager;
+mod marked_logs;
 mod metadata;
 mod metadata_checkpoint;
 mod repair;
@@ -71,7 +74,6 @@ mod replica_update;
 mod runtime;
 mod set_aside;
 mod store;
-mod superseded_logs;
 mod sync_queue;
 mod tasks;
 mod topic_settings;

@@ -58,6 +58,7 @@ impl TopicSettings {
         let straggler_ms = values.unsigned(topic::MINIKAFKA_REPLICA_STRAGGLER_MS).filter(|ms| *ms > 0);
         let replica = ReplicaConfig {
             min_insync_replicas: replication.min_insync_replicas,
+            allows_unclean_elections: replication.unclean_leader_election,
             straggler_wait: straggler_ms.map(Duration::from_millis),
             log_append_time: rules.timestamp_type == TimestampType::LogAppendTime,
             ..config.replica.clone()

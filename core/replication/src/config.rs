@@ -10,6 +10,8 @@ use crate::seeded::SeededBug;
 pub struct ReplicaConfig {
     /// `min.insync.replicas` as configured; the effective value is capped by the number of replicas.
     pub min_insync_replicas: usize,
+    /// `unclean.leader.election.enable`.
+    pub allows_unclean_elections: bool,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max: Duration,
     /// `minikafka.replica.straggler.ms`, unless it is off.
@@ -30,6 +32,7 @@ impl Default for ReplicaConfig {
     fn default() -> ReplicaConfig {
         ReplicaConfig {
             min_insync_replicas: 1,
+            allows_unclean_elections: false,
             lag_time_max: Duration::from_secs(30),
             straggler_wait: None,
             fetch_backoff: Duration::from_secs(1),

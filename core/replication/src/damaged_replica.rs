@@ -122,14 +122,15 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// Stops treating the log as an older copy once the replica is in sync. For a read-only replica, being in
-    /// the ISR proves nothing about its log: it stays there only until it has a successor.
+    /// Stops treating the log as an older copy, or as new, once the replica is in sync. For a read-only replica,
+    /// being in the ISR proves nothing about its log: it stays there only until it has a successor.
     pub(crate) fn maybe_trust_older_copy(&mut self) {
         let is_in_sync = self.in_isr && !self.is_read_only();
         seeded_bug!(self.config, OlderCopyTrustedInIsr => let is_in_sync = self.in_isr);
         if is_in_sync {
             self.is_older_copy = false;
             self.superseded = None;
+            self.is_new = false;
         }
     }
 

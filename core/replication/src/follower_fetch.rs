@@ -36,6 +36,8 @@ pub struct FollowerFetch {
     pub cannot_append: bool,
     /// See [`FetchState::set_aside`](crate::FetchState::set_aside).
     pub set_aside: Option<(LeaderEpoch, Offset)>,
+    /// See [`Replica::mark_new`].
+    pub is_new: bool,
     /// The high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
     /// Whether a new high watermark or log start offset may be delayed until there are records to send.

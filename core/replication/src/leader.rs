@@ -70,6 +70,10 @@ pub(crate) struct Leader {
     pub(crate) reported_ends: BTreeMap<BrokerId, LogEnd>,
     /// On a read-only leader: since when it has waited for those reports.
     pub(crate) seeking_successor_since: Mono,
+    /// On a read-only leader: the followers that have reported a [new](crate::Replica::mark_new) log.
+    pub(crate) new_followers: BTreeSet<BrokerId>,
+    /// On a read-only leader: whether the operator has given up the directories that preceded the new logs.
+    pub(crate) is_released: bool,
 }
 
 /// A follower's stream that waits for the partition to change. Sorts by follower first.
@@ -112,6 +116,8 @@ impl Leader {
             disk_full: None,
             reported_ends: BTreeMap::new(),
             seeking_successor_since: now,
+            new_followers: BTreeSet::new(),
+            is_released: false,
         }
     }
 

@@ -29,6 +29,7 @@ fn fetch(position: i64) -> FetchState {
         position: Offset(position),
         last_epoch: None,
         set_aside: None,
+        is_new: false,
         log_start: Offset(0),
         generation: 1,
     }

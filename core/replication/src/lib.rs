@@ -67,6 +67,7 @@ mod lifecycle;
 mod list_offsets;
 mod log_end;
 mod metadata;
+mod new_directories;
 mod outcome;
 mod produce;
 mod produce_all;
@@ -116,6 +117,7 @@ pub use lifecycle::{
 };
 pub use list_offsets::{EpochEndResult, ListOffsetsResult, OffsetLookup, OffsetSpec};
 pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, brokers_of};
+pub use new_directories::{NewDirectories, Release, ReleaseScope};
 pub use outcome::{
     Acks, Bounds, Divergence, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas, Written,
 };

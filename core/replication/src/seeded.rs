@@ -88,6 +88,10 @@ pub enum SeededBug {
     OldTailCommitted,
     /// A leader that was paused, or has waited for its disk, counts that time as its followers' lag.
     OwnStallCountsAsLag,
+    /// A succession goes on however many replicas are on new directories.
+    NewLogsTakeOver,
+    /// A succession goes on as soon as one replica has its directory back.
+    FirstReturnedDirectoryTakesOver,
 }
 
 impl SeededBug {

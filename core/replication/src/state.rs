@@ -68,6 +68,9 @@ pub(crate) struct ReplicaState {
     /// Set while the log is from a former directory: what to tell the operator if it is elected.
     /// See [`Replica::mark_superseded`](crate::Replica::mark_superseded).
     pub(crate) superseded: Option<String>,
+    /// Whether the broker has started without this log, which has not been in sync since.
+    /// See [`Replica::mark_new`](crate::Replica::mark_new).
+    pub(crate) is_new: bool,
     /// Whether the leader comes from an unclean election, and no follower has joined it yet.
     pub(crate) has_unclean_leader: bool,
     /// The bug that a test has enabled.
@@ -122,6 +125,7 @@ impl ReplicaState {
             starts_assigned: false,
             is_older_copy: false,
             superseded: None,
+            is_new: false,
             has_unclean_leader: false,
             transaction_bug: None,
         }

@@ -8,6 +8,7 @@ use minikafka_model::{BrokerId, LeaderEpoch, Mono, PartitionEpoch};
 use crate::damage::Severity;
 use crate::follower::Follower;
 use crate::leader::Leader;
+use crate::new_directories::NewDirectories;
 use crate::outcome::Bounds;
 use crate::progress::Progress;
 use crate::replica::{Availability, Replica, Role};
@@ -65,6 +66,8 @@ pub struct ReplicaStatus {
     pub offline_reason: Option<String>,
     /// On a leader: the storage error, if the last write failed because the disk is full.
     pub no_room: Option<String>,
+    /// See [`Replica::awaited_directories`].
+    pub awaited_directories: Option<NewDirectories>,
 }
 
 impl Replica {
@@ -91,6 +94,7 @@ impl Replica {
             not_fetching: None,
             offline_reason: None,
             no_room: None,
+            awaited_directories: None,
         };
 
         match &self.availability {
@@ -123,7 +127,11 @@ impl ReplicaStatus {
         self.role = RoleName::Leader;
         self.waiting_writes = leader.purgatory.len();
         self.no_room.clone_from(&leader.disk_full);
-        if replica.severity() == Some(Severity::Superseded) {
+        self.awaited_directories = leader.awaited_directories(replica);
+        let lacks_log = replica.is_new && replica.is_read_only();
+        if let Some(new) = &self.awaited_directories {
+            self.offline_reason = Some(new.to_string());
+        } else if lacks_log || replica.severity() == Some(Severity::Superseded) {
             self.name_awaited_followers(leader, replica);
         }
 
@@ -157,11 +165,10 @@ impl ReplicaStatus {
     /// Adds to the reason whom a read-only leader waits for: the followers that have not reported their log end or,
     /// if all have, those that may take over.
     fn name_awaited_followers(&mut self, leader: &Leader, replica: &ReplicaState) {
-        let mut awaited =
-            Vec::from_iter(leader.followers.keys().filter(|id| !leader.reported_ends.contains_key(id)));
+        let mut awaited = leader.unreported_followers();
         if awaited.is_empty() {
             awaited.extend(
-                leader.reported_ends.iter().filter(|(_, end)| replica.yields_to(**end)).map(|(id, _)| id),
+                leader.reported_ends.iter().filter(|(_, end)| replica.yields_to(**end)).map(|(id, _)| *id),
             );
         }
 

@@ -18,11 +18,13 @@
 //!
 //! A log in a former directory waits without a limit, and meanwhile serves what it knows to be committed.
 //!
+//! No succession ends while too many replicas are on new directories (`new_directories.rs`).
+//!
 //! Only epochs with records count, because opening a log drops the others.
 
 use std::time::Duration;
 
-use minikafka_model::{Mono, seeded_bug};
+use minikafka_model::{BrokerId, Mono, seeded_bug};
 
 use crate::damage::Severity;
 use crate::effect::Effect;
@@ -42,11 +44,12 @@ impl Replica {
     pub fn has_most_complete_log(&self, now: Mono) -> bool {
         let Some((leader, replica)) = self.as_leader() else { return false };
         let follower_has_more = leader.reported_ends.values().any(|end| replica.yields_to(*end));
-        let all_have_reported = leader.followers.keys().all(|id| leader.reported_ends.contains_key(id));
+        let all_have_reported = leader.unreported_followers().is_empty();
         let has_no_time_limit = replica.severity() == Some(Severity::Superseded);
         seeded_bug!(replica.config, FormerDirectoryStopsWaiting => let has_no_time_limit = false);
         if has_no_time_limit {
-            return leader.isr.is_alone() && all_have_reported && !follower_has_more;
+            let awaits_directories = leader.awaited_directories(replica).is_some();
+            return leader.isr.is_alone() && all_have_reported && !follower_has_more && !awaits_directories;
         }
 
         let wait = if follower_has_more {
@@ -98,7 +101,7 @@ impl ReplicaState {
     }
 
     /// Whether a follower with this log may take over.
-    fn can_be_replaced_by(&self, follower: LogEnd, severity: Severity) -> bool {
+    pub(crate) fn can_be_replaced_by(&self, follower: LogEnd, severity: Severity) -> bool {
         let own = LogEnd::of(&self.log);
         match severity {
             Severity::Unreadable(_) => false,
@@ -148,11 +151,17 @@ impl Leader {
 
         let reported = replica.reported_end(fetch);
         self.reported_ends.insert(fetch.broker, reported);
+        if fetch.is_new {
+            self.new_followers.insert(fetch.broker);
+        } else {
+            self.new_followers.remove(&fetch.broker);
+        }
 
         let is_successor = self.isr.is_alone()
             && self.has_waited_for_reports(now, severity)
             && !self.reported_ends.values().any(|other| other.is_newer_than(reported))
-            && replica.can_be_replaced_by(reported, severity);
+            && replica.can_be_replaced_by(reported, severity)
+            && self.awaited_directories(replica).is_none();
         if is_successor {
             // The proposal carries this broker epoch, and the new member must not count as lagging.
             let progress = self.followers.entry(fetch.broker).or_default();
@@ -162,10 +171,15 @@ impl Leader {
         }
     }
 
+    /// The followers whose log end this leader does not know.
+    pub(crate) fn unreported_followers(&self) -> Vec<BrokerId> {
+        self.followers.keys().copied().filter(|id| !self.reported_ends.contains_key(id)).collect()
+    }
+
     /// A follower that has not reported may have the newest log. Only a leader that would otherwise go on
     /// with its own log gives up on it.
     fn has_waited_for_reports(&self, now: Mono, severity: Severity) -> bool {
-        let all_have_reported = self.followers.keys().all(|id| self.reported_ends.contains_key(id));
+        let all_have_reported = self.unreported_followers().is_empty();
         let wait_is_over = now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
         all_have_reported || (severity.awaits_followers_briefly() && wait_is_over)
     }

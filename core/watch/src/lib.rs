@@ -9,6 +9,7 @@
 pub mod collect;
 mod failover;
 mod log_page;
+pub mod release;
 mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -46,6 +46,9 @@ pub struct FetchPartition {
     /// and the offset after that record
     #[prost(int64, tag = "11")]
     pub set_aside_end_offset: i64,
+    /// the broker has started without this log, which has not been in sync since
+    #[prost(bool, tag = "12")]
+    pub is_new_log: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionKey {

@@ -66,6 +66,8 @@ kinds! {
         SecondCluster,
         FormerDirectory,
         LastLeadersFormerDirectory,
+        WrongDirectoriesAfterFullStop,
+        WrongDirectoriesInRollingRestart,
         DiskHang,
     }
 }
@@ -146,6 +148,10 @@ kinds! {
         StragglerRemoved,
         StragglerReplaced,
         FormerDirectoryMarked,
+        OutdatedDirectoryMarked,
+        DirectoriesAwaited,
+        PartitionReleased,
+        LossExcused,
         SessionsRenewed,
         StalledControllerLeft,
         RetentionInMidSync,

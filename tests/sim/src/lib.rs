@@ -40,6 +40,7 @@ mod parallel;
 mod progress;
 mod records;
 mod replaced;
+mod safe_to_stop;
 pub mod schedule;
 mod setup;
 mod world;

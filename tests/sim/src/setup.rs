@@ -22,7 +22,7 @@
 //! - 3000000 to 3999999: Two more controllers. Voters change two at once, on a leader that is cut off, and
 //!   during elections.
 //! - From 4000000: The operator empties a broker's directory, or puts back a former one, an older copy of it
-//!   or one of all controllers.
+//!   or one of all controllers. Several brokers start on wrong directories at once.
 //!   The controllers found a second cluster, and get their disks back one by one. Some of these
 //!   seeds run transactions or a share group. Checked: no committed record is lost.
 

@@ -10,6 +10,7 @@ use minikafka_client::{
 use minikafka_model::{ErrorCode, properties};
 
 use crate::client_file::ClientKind;
+use crate::diagnostics::Brokers;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::flags::{BOOTSTRAP, Connection, duration};
 use crate::input::read_text;
@@ -127,6 +128,15 @@ pub async fn connect_as(flags: &Connection, kind: ClientKind, extra: &[(&str, &s
     let client = builder(flags, kind, extra)?.build().map_err(bad_config)?;
     client.connect().await?;
     Ok(client)
+}
+
+/// Like [`connect`], and also returns the same servers for queries. A pipe with the settings is read only once.
+pub async fn connect_with_brokers(flags: &Connection) -> Outcome<(Client, Brokers)> {
+    let builder = builder(flags, ClientKind::Admin, &[])?;
+    let connector = builder.connector().map_err(bad_config)?;
+    let client = builder.build().map_err(bad_config)?;
+    client.connect().await?;
+    Ok((client, Brokers::new(&flags.servers(), connector)))
 }
 
 /// Describes topics that the user named. Fails if one may not be described, which would look as if it had no

@@ -23,7 +23,7 @@ pub mod records;
 pub use bulk::call_each;
 pub use cause::explained;
 pub use client_file::ClientKind;
-pub use connect::{connect, connect_as, describe_permitted, run};
+pub use connect::{connect, connect_as, connect_with_brokers, describe_permitted, run};
 pub use diagnostics::{Brokers, QueryConnection, query_brokers};
 pub use failure::{Declined, Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};

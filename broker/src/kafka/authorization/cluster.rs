@@ -64,6 +64,14 @@ impl Authorize for sasl_authenticate::SaslAuthenticateRequest {
 
 impl Authorize for diagnostics::DiagnosticRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        // The only query that changes anything needs the permission of an election.
+        if self.route == minikafka_watch::release::ROUTE {
+            return Verdict::require(access.cluster(Alter), |response: &mut Self::Response, _| {
+                let text = "CLUSTER_AUTHORIZATION_FAILED: an election needs Alter on the cluster";
+                response.invalid = diagnostics::TaggedBytes(text.into());
+            });
+        }
+
         let mut topics = self.params.iter().filter(|it| it.name == "topic" && self.route == "log");
         let mut readable = || topics.try_for_each(|topic| access.topic(Read, &topic.value));
         Verdict::require(

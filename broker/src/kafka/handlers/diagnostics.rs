@@ -8,8 +8,8 @@ use minikafka_wire::{ApiKey, RequestFrame};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::log_queries;
 use super::query_params::{Params, param};
+use super::{log_queries, release};
 use crate::explain::Explainer;
 
 /// Whether a request carries a query.
@@ -62,9 +62,10 @@ fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result
         "group" => Ok((json(broker.coordinator(&param::<String>(params, "id")?)), Bytes::new())),
         "offsets" => Ok((json(log_queries::offsets(broker, params)?), Bytes::new())),
         "log" => log_queries::read(broker, params).map(|(page, records)| (json(page), records)),
+        minikafka_watch::release::ROUTE => Ok((json(release::release(broker, params)?), Bytes::new())),
         other => Err(format!(
             "unknown route '{other}'; expected explain, trace, clients, safe-to-stop, versions, group, \
-             offsets or log"
+             offsets, log or release"
         )),
     }
 }

@@ -37,6 +37,7 @@ pub(crate) mod produce;
 mod query_params;
 pub(crate) mod raft_voters;
 pub(crate) mod reassignments;
+mod release;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;
 pub(super) mod share_fetch;

@@ -155,6 +155,8 @@ pub(super) fn empty_topics(evidence: &Evidence) -> Vec<Observation> {
             return None;
         }
         let observation = match logs.iter().fold(0_i64, |sum, log| sum.saturating_add(log.log_end)) {
+            // The offsets began again, and the details say why.
+            0 if evidence.topics_with_losses.contains(name) => return None,
             0 => Observation::note(
                 Code::TopicEmpty,
                 Text::new(

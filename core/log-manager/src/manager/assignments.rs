@@ -60,6 +60,8 @@ impl AssignedSince {
 impl<H: Clone> LogManager<H> {
     /// Takes note of a metadata change that precedes the first [`LogManager::apply`].
     pub fn replay(&self, delta: &Delta) {
+        self.replay_registration(delta);
+
         let mut assigned_since = lock(&self.assigned_since);
         for (at, change) in &delta.partitions {
             assigned_since.replay(self.config.broker, *at, change.before.as_deref(), &change.after);

@@ -15,10 +15,10 @@ use minikafka_model::{TopicPartition, seeded_bug};
 use super::{LogManager, Logs};
 use crate::config::SeededBug;
 use crate::event::LogEvent;
+use crate::marked_logs::MarkedLogs;
 use crate::metadata::RegisteredImage;
 use crate::runtime::Runtime;
 use crate::store::ACCEPT_DATA_LOSS;
-use crate::superseded_logs::SupersededLogs;
 
 impl<H: Clone> LogManager<H> {
     /// Whether the broker may ask to be unfenced. The controller then forgets that the directory was a former
@@ -26,6 +26,12 @@ impl<H: Clone> LogManager<H> {
     pub fn may_unfence(&self) -> bool {
         seeded_bug!(self.config, UnfencedBeforeMarkIsSaved => return true);
         self.has_saved_marks.load(Ordering::Acquire)
+    }
+
+    /// Whether this directory is a former one, and its broker has not been unfenced since it returned.
+    pub(super) fn has_returned(&self, image: &RegisteredImage) -> bool {
+        let directory = self.store.identity.directory;
+        image.former_directories(self.config.broker).iter().any(|former| former.id == directory)
     }
 
     /// Marks all `replicated` logs at start-up if the directory has just returned, or the file of marks is
@@ -37,11 +43,11 @@ impl<H: Clone> LogManager<H> {
         rt: &impl Runtime,
         image: &RegisteredImage,
         replicated: &BTreeSet<TopicPartition>,
-        superseded: &mut SupersededLogs,
+        superseded: &mut MarkedLogs,
     ) {
         let broker = self.config.broker;
         let directory = self.store.identity.directory;
-        let has_returned = image.former_directories(broker).iter().any(|former| former.id == directory);
+        let has_returned = self.has_returned(image);
         seeded_bug!(self.config, FormerDirectoryTrusted => let has_returned = false);
 
         if has_returned || superseded.is_damaged() {
@@ -61,13 +67,19 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Writes the marks if they have changed, and updates [`LogManager::may_unfence`].
-    pub(super) fn save_superseded_logs(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
+    /// Writes the marks of superseded and of new logs if they have changed, and updates [`LogManager::may_unfence`].
+    pub(super) fn save_marks(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
         seeded_bug!(self.config, SupersededLogsNotSaved => return self.has_saved_marks.store(true, Ordering::Release));
-        if let Err(error) = logs.superseded.save(&*self.store.disk) {
-            self.directory_error(rt, &error);
+        seeded_bug!(self.config, NewLogsNotSaved => return self.has_saved_marks.store(true, Ordering::Release));
+
+        let mut are_durable = true;
+        for marks in [&mut logs.superseded, &mut logs.new_logs] {
+            if let Err(error) = marks.save(&*self.store.disk) {
+                self.directory_error(rt, &error);
+            }
+            are_durable &= marks.is_durable();
         }
-        self.has_saved_marks.store(logs.superseded.is_durable(), Ordering::Release);
+        self.has_saved_marks.store(are_durable, Ordering::Release);
     }
 
     /// Why a superseded log takes no writes, and the ways out.

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_metadata::PartitionState;
-use minikafka_model::{BrokerId, LeaderEpoch, Mono, TopicPartition};
+use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, TopicPartition};
 use minikafka_replication::{PartitionMetadata, brokers_of};
 use minikafka_storage::{CheckpointName, Log};
 
 use crate::event::RepairStatus;
+use crate::marked_logs::MarkedLogs;
 use crate::metadata::RegisteredImage;
 use crate::repair::Copying;
 use crate::replica_update::{ReplicaUpdate, take_log};
 use crate::runtime::Runtime;
 use crate::store::Source;
-use crate::superseded_logs::SupersededLogs;
 use crate::topic_settings::TopicSettings;
 
 /// The replicas, with the metadata that assigns them.
@@ -37,12 +37,16 @@ pub(super) struct Logs<H> {
     pub(super) copying: BTreeMap<TopicPartition, Copying>,
     /// The logs that were written under lost metadata, until they lead or have been copied again.
     pub(super) unverified: BTreeSet<TopicPartition>,
-    /// The replicated logs that may come from a backup, until they lead or have caught up. `Some` while the
-    /// sign of that, a stale clean shutdown marker, is on disk.
+    /// The replicated logs that may come from a backup, until they lead or have caught up. `Some` while a
+    /// sign of that is on disk: a stale clean shutdown marker, or `outdated_since` in the history.
     pub(super) older_copies: Option<BTreeSet<TopicPartition>>,
+    /// The broker epoch of the last run on this directory, if the broker has run elsewhere since.
+    pub(super) outdated_since: Option<BrokerEpoch>,
     /// The replicated logs that this broker has since had in another directory, until they lead or have
     /// caught up.
-    pub(super) superseded: SupersededLogs,
+    pub(super) superseded: MarkedLogs,
+    /// The replicated logs that this broker has started without, until they are in sync.
+    pub(super) new_logs: MarkedLogs,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     pub(super) orphaned_copies: Vec<PathBuf>,
     /// Directories of no assigned replica that have yet to be renamed. Their names are not free for new logs.
@@ -99,7 +103,9 @@ impl<H> Logs<H> {
             copying: BTreeMap::new(),
             unverified: BTreeSet::new(),
             older_copies: None,
-            superseded: SupersededLogs::default(),
+            outdated_since: None,
+            superseded: MarkedLogs::default(),
+            new_logs: MarkedLogs::default(),
             orphaned_copies: Vec::new(),
             leaving: BTreeMap::new(),
             closing: Vec::new(),
@@ -111,8 +117,8 @@ impl<H> Logs<H> {
     /// Whether the log may be older than one that this broker has had since. That does not matter during a
     /// repair, which has its own rules for taking over.
     pub(super) fn is_older_copy(&self, at: TopicPartition) -> bool {
-        let has_stale_marker = self.older_copies.as_ref().is_some_and(|copies| copies.contains(&at));
-        (has_stale_marker || self.superseded.contains(at)) && !self.copying.contains_key(&at)
+        let may_be_backup = self.older_copies.as_ref().is_some_and(|copies| copies.contains(&at));
+        (may_be_backup || self.superseded.contains(at)) && !self.copying.contains_key(&at)
     }
 
     /// Whether a repair in progress keeps an earlier log of this replica in a `*-damaged` directory.

@@ -12,10 +12,11 @@
 //! committed.
 
 use minikafka_metadata::{BrokerHistory, MetadataLoss};
-use minikafka_model::{Founding, Offset, TopicPartition};
+use minikafka_model::{Founding, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Log, ReadLimit};
 
 use super::{Hosted, LogManager, Logs, lock};
+use crate::config::SeededBug;
 use crate::metadata_checkpoint::MetadataWentBack;
 use crate::repair::Origin;
 use crate::runtime::Runtime;
@@ -79,9 +80,15 @@ impl<H: Clone> LogManager<H> {
     /// restored controllers could issue that epoch again.
     ///
     /// An accepted loss stays in the file until every unverified log leads or is repaired, so that a restart
-    /// marks the logs again.
+    /// marks the logs again. So does the broker epoch of an outdated directory.
     pub(super) fn checkpoint_history(&self, rt: &impl Runtime, logs: &Logs<H>) {
-        let Some(used) = logs.image.used_ids() else { return };
+        let Some(mut used) = logs.image.used_ids() else { return };
+        let outdated_since = logs.outdated_since;
+        seeded_bug!(self.config, OutdatedDirectoryForgotten => let outdated_since = None);
+        if let Some(last_run) = outdated_since {
+            used.broker_epoch = last_run;
+        }
+
         let loss = if logs.unverified.is_empty() { MetadataLoss::Unknown } else { MetadataLoss::Accepted };
         let saved =
             lock(&self.metadata_checkpoint).save_history(&*self.store.disk, BrokerHistory { used, loss });

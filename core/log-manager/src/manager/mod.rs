@@ -17,7 +17,9 @@ mod logs;
 mod lost_metadata;
 mod maintenance;
 mod name_conflicts;
+mod new_directory;
 mod open_logs;
+mod outdated_directory;
 mod removals;
 mod repair;
 mod retention;
@@ -70,6 +72,8 @@ pub struct LogManager<H> {
     awaiting_metadata: Mutex<Vec<(String, TopicPartition)>>,
     /// What the metadata that is replayed at start-up shows about reassignments in progress.
     assigned_since: Mutex<assignments::AssignedSince>,
+    /// The last registration of this broker's id in that metadata.
+    last_registration: Mutex<Option<outdated_directory::Registration>>,
     /// The durable record of how much metadata this broker has applied.
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
     /// When each periodic job runs next.
@@ -99,7 +103,7 @@ pub struct LogManager<H> {
     scrubbed_bytes: AtomicU64,
     /// The disk has failed. This is never reset.
     failed: AtomicBool,
-    /// The list of superseded logs is durable. See [`LogManager::may_unfence`].
+    /// The lists of superseded and of new logs are durable. See [`LogManager::may_unfence`].
     has_saved_marks: AtomicBool,
 }
 
@@ -161,6 +165,7 @@ impl<H: Clone> LogManager<H> {
             state: Mutex::new(State::AwaitingMetadata(inventory)),
             metadata_checkpoint: Mutex::new(checkpoint),
             assigned_since: Mutex::default(),
+            last_registration: Mutex::default(),
             scrub: Mutex::default(),
             cleaner: Mutex::new(cleaner_schedule::Cleaner::new(now)),
             cleaner_stats: Mutex::new(CleanerStats { last_search: now, ..CleanerStats::default() }),

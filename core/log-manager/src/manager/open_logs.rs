@@ -50,6 +50,8 @@ struct Evidence {
     is_older_copy: bool,
     /// The files are in a former directory: the broker has run on another one since.
     is_superseded: bool,
+    /// The broker has started without this log, which has not been in sync since.
+    is_new: bool,
     /// This broker will be elected whatever the log has lost.
     leads_next: bool,
     /// It leads next, and has followers. They would truncate to it, although they may have kept more.
@@ -279,6 +281,7 @@ impl<H: Clone> LogManager<H> {
             high_watermark: directory.checkpointed(Checkpoint::HighWatermark, &plan.topic, plan.at.partition),
             is_older_copy: logs.is_older_copy(plan.at) && matches!(plan.source, Source::Existing(_)),
             is_superseded: logs.superseded.contains(plan.at),
+            is_new: logs.new_logs.contains(plan.at),
             leads_next: state.is_some_and(|state| leads_next(self.config.broker, state)),
             others_will_follow: state.is_some_and(|state| others_will_follow(self.config.broker, state)),
         }
@@ -345,6 +348,9 @@ impl<H: Clone> LogManager<H> {
         }
         if evidence.is_superseded {
             replica.mark_superseded(self.superseded_reason(&plan.topic, plan.at));
+        }
+        if evidence.is_new {
+            replica.mark_new();
         }
         if self.continues_assignment(&plan.topic, plan.at) {
             replica.mark_assignment_unbroken();

@@ -123,7 +123,7 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Unmarks the logs from a backup or a former directory once they lead or have caught up. The stale
-    /// shutdown marker would make the next start mark them again, so it is removed with the last.
+    /// shutdown marker or an old broker epoch would make the next start mark them again, so these go with the last.
     pub(super) fn forget_compared_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         let is_older_copy = |hosted: &Hosted<H>| {
             seeded_bug!(self.config, StaleMarkerRemovedBeforeCatchUp => return false);
@@ -137,12 +137,16 @@ impl<H: Clone> LogManager<H> {
         if let Some(older_copies) = &mut logs.older_copies {
             older_copies.retain(is_pending);
         }
+        self.forget_synced_new_logs(rt, logs);
 
-        self.save_superseded_logs(rt, logs);
+        self.save_marks(rt, logs);
         if logs.older_copies.as_ref().is_some_and(BTreeSet::is_empty) {
             match self.store.directory.remove_stale_marker() {
                 Ok(()) => logs.older_copies = None,
                 Err(error) => self.directory_error(rt, &error),
+            }
+            if logs.outdated_since.take().is_some() {
+                self.checkpoint_history(rt, logs);
             }
         }
     }
@@ -262,7 +266,12 @@ impl<H: Clone> LogManager<H> {
             Step::AwaitSuccessor { damage } => self.await_successor(rt, logs, hosted, damage),
             Step::Resign { damage } => {
                 self.resign(rt, hosted.at, state);
-                self.set_stage(rt, hosted.at, RepairStage::Resigning, &damage);
+                let loss = self.loss_of_directories(rt, hosted);
+                let is_news =
+                    self.set_stage(rt, hosted.at, RepairStage::Resigning, loss.as_ref().unwrap_or(&damage));
+                if is_news && let Some(loss) = loss {
+                    rt.emit(LogEvent::records_lost(&hosted.topic, hosted.at, loss));
+                }
             }
 
             Step::AcceptLogEnd(ending) => {
@@ -304,7 +313,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Reports the repair as blocked, once. If the log start has passed the damage, it clears that instead.
+    /// Reports the repair as blocked, once for each reason. If the log start has passed the damage, it clears that instead.
     fn await_successor(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -312,6 +321,9 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         reason: String,
     ) {
+        let awaited = rt.update(&hosted.handle, |replica, _| replica.awaited_directories());
+        let reason = awaited.map_or(reason, |new| new.to_string());
+
         // With a successor, even that damage is repaired, because it can still stop the cleaner.
         if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
             logs.unhealthy.remove(&hosted.at);
@@ -469,7 +481,7 @@ impl<H: Clone> LogManager<H> {
         lock(&self.repairs).remove(&hosted.at);
     }
 
-    /// Publishes the stage of a repair. Returns whether it changed.
+    /// Publishes the stage of a repair. Returns whether it or its reason has changed.
     pub(super) fn set_stage(
         &self,
         rt: &impl Runtime,
@@ -478,9 +490,11 @@ impl<H: Clone> LogManager<H> {
         reason: &str,
     ) -> bool {
         let mut repairs = lock(&self.repairs);
-        let changed = repairs.get(&at).is_none_or(|status| status.stage != stage);
+        let same_stage = repairs.get(&at).filter(|status| status.stage == stage);
+        let changed = same_stage.is_none_or(|status| status.reason != reason);
         if changed {
-            repairs.insert(at, RepairStatus { stage, reason: reason.to_owned(), since: rt.now().mono });
+            let since = same_stage.map_or(rt.now().mono, |status| status.since);
+            repairs.insert(at, RepairStatus { stage, reason: reason.to_owned(), since });
         }
         changed
     }

@@ -15,6 +15,7 @@ use minikafka_model::{Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Checkpoint, CheckpointName, DamagedCopy, PartitionDir};
 
 use super::logs::{leads_next, others_will_follow};
+use super::new_directory::mark_new_logs;
 use super::{Departure, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
@@ -47,7 +48,16 @@ impl<H: Clone> LogManager<H> {
         image: RegisteredImage,
         found: Inventory,
     ) -> Result<Logs<H>, MetadataWentBack> {
-        let Inventory { clean, is_older_copy, mut superseded, mut partitions, damaged, events, .. } = found;
+        let Inventory {
+            clean,
+            is_older_copy: has_stale_marker,
+            mut superseded,
+            mut new_logs,
+            mut partitions,
+            damaged,
+            events,
+            ..
+        } = found;
         let begun = rt.now().mono;
         for event in events {
             rt.emit(event);
@@ -61,6 +71,15 @@ impl<H: Clone> LogManager<H> {
             fingerprint(&image),
         )?;
 
+        // A former directory and lost metadata also break the series of broker epochs, and have stricter rules.
+        let has_returned = self.has_returned(&image);
+        let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
+        let outdated_since = if has_returned || accepts_loss { None } else { self.outdated_since(&image) };
+        if let Some(last_run) = outdated_since {
+            rt.emit(LogEvent::OutdatedDirectory { last_broker_epoch: last_run.0 });
+        }
+        let is_older_copy = has_stale_marker || outdated_since.is_some();
+
         self.reclaim_shared_directories(rt, &image, &mut partitions);
         let LoadPlan { sources, wiped_leaders, copying } =
             self.plan_load(rt, &image, &mut partitions, &damaged, wiped, is_older_copy);
@@ -69,13 +88,13 @@ impl<H: Clone> LogManager<H> {
             self.directory_error(rt, &error);
         }
 
-        // The logs are in doubt if the broker has used another directory since (superseded), the controllers
-        // have lost metadata (unverified), or the files may be a backup (older copies). They are then
-        // compared with the other replicas, so only those that have any are marked.
+        // The logs are in doubt if the broker has used another directory since (superseded), it lacks them
+        // (new), the controllers have lost metadata (unverified), or the files may be a backup (older copies).
+        // They are then compared with the other replicas, so only those that have any are marked.
         let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
         let replicated = || sources.iter().map(|(at, _)| *at).filter(|at| is_replicated(*at)).collect();
         self.mark_superseded_logs(rt, &image, &replicated(), &mut superseded);
-        let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
+        mark_new_logs(&mut new_logs, &sources, &replicated(), wiped || has_returned);
         let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
         let older_copies = if is_older_copy { Some(replicated()) } else { None };
 
@@ -88,14 +107,16 @@ impl<H: Clone> LogManager<H> {
             copying,
             unverified,
             older_copies,
+            outdated_since,
             superseded,
+            new_logs,
             leaving: strays,
             ..Logs::new(self.config.broker, image)
         };
 
         // The doubts and the metadata position are saved first, unless the disk is full. The strays are
         // renamed before logs are created, which may need their names.
-        self.save_superseded_logs(rt, &mut logs);
+        self.save_marks(rt, &mut logs);
         self.checkpoint_history(rt, &logs);
         self.checkpoint_metadata(rt, &logs.image);
         self.rename_leaving(rt, &mut logs);

@@ -27,7 +27,7 @@ use minikafka_storage::{
 use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::LogEvent;
 use crate::io_error::io_error;
-use crate::superseded_logs::SupersededLogs;
+use crate::marked_logs::{MarkedLogs, NEW_LOGS, SUPERSEDED_LOGS};
 pub(crate) use open_log::{Opened, Source, restored_reason, shortened_reason};
 
 /// An operator creates this file in a partition's directory to have the log truncated at its first damage.
@@ -60,7 +60,9 @@ pub(crate) struct Inventory {
     /// has compacted past its end, because it may have missed a tombstone or a transaction marker.
     pub(crate) is_older_copy: bool,
     /// The logs that the broker has since had in another directory.
-    pub(crate) superseded: SupersededLogs,
+    pub(crate) superseded: MarkedLogs,
+    /// The logs that the broker has started without, and that have not been in sync since.
+    pub(crate) new_logs: MarkedLogs,
     /// The `TOPIC-PARTITION` directories.
     pub(crate) partitions: BTreeMap<CheckpointName, PartitionDir>,
     /// The `*-delete` directories.
@@ -90,7 +92,8 @@ impl Store {
         config: &LogManagerConfig,
     ) -> Result<(Store, Inventory), DirectoryError> {
         // Before the clean shutdown marker is removed, which a failed start should leave in place.
-        let superseded = SupersededLogs::read(&*disk, path)?;
+        let superseded = MarkedLogs::read(&*disk, path, SUPERSEDED_LOGS)?;
+        let new_logs = MarkedLogs::read(&*disk, path, NEW_LOGS)?;
 
         // Each pass renames one malformed file that the broker can do without.
         let mut events = Vec::new();
@@ -128,6 +131,7 @@ impl Store {
             clean: clean.is_some(),
             is_older_copy: contents.stale_marker.is_some(),
             superseded,
+            new_logs,
             partitions: partitions.collect(),
             deleted: contents.deleted,
             damaged: directory.damaged_copies()?,

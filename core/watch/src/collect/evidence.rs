@@ -195,6 +195,7 @@ fn add_led_logs(evidence: &mut Evidence, broker: BrokerId, led: LedLogs) {
     evidence.failed_writes.extend(led.failed_writes);
     evidence.clients.extend(led.clients);
     evidence.disks.extend(led.disk);
+    evidence.topics_with_losses.extend(led.topics_with_losses);
     for reported in led.topics {
         let Some(topic) = evidence.topics.get_mut(&reported.name) else { continue };
         topic.cleanup = Some(reported.cleanup);

@@ -55,6 +55,9 @@ pub struct LedLogs {
     /// Earlier releases omit it, and ignore it.
     #[serde(default)]
     pub disk: Option<DiskEvidence>,
+    /// See [`Evidence::topics_with_losses`](minikafka_explain::Evidence::topics_with_losses). Absent up to 0.5.0.
+    #[serde(default)]
+    pub topics_with_losses: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

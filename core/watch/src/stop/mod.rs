@@ -70,7 +70,22 @@ fn quorum_risk(node: i32, nodes: &Nodes<'_>) -> Option<Risk> {
 fn partition_risks(node: i32, nodes: &Nodes<'_>, partitions: &[Partition]) -> Vec<Risk> {
     let mut groups: BTreeMap<_, (Vec<String>, BTreeSet<String>)> = BTreeMap::new();
     // Without ELR, the last leader of an offline partition stays in its ISR.
-    for partition in partitions.iter().filter(|it| it.leader.is_some() && it.isr.contains(&node)) {
+    for partition in partitions.iter().filter(|it| it.leader.is_some() && it.replicas.contains(&node)) {
+        let name = || format!("{}-{}", partition.topic, partition.partition);
+
+        // The brokers on new directories must stop to get their disks back. Any other may have the last copy.
+        if let Some(new) = nodes.awaited_directories(partition) {
+            if !new.contains(&node) {
+                let (names, because) = groups.entry((false, RiskKind::Leader)).or_default();
+                names.push(name());
+                because.extend(new.iter().map(|id| format!("broker {id} is on a new data directory")));
+            }
+            continue;
+        }
+        if !partition.isr.contains(&node) {
+            continue;
+        }
+
         let others = partition.replicas.iter().copied().filter(|id| *id != node);
         let doubts: BTreeMap<_, _> =
             others.filter_map(|id| Some((id, nodes.replica_doubt(partition, id)?))).collect();
@@ -84,7 +99,7 @@ fn partition_risks(node: i32, nodes: &Nodes<'_>, partitions: &[Partition]) -> Ve
         };
         let is_permanent = doubts.is_empty();
         let (names, because) = groups.entry((is_permanent, kind)).or_default();
-        names.push(format!("{}-{}", partition.topic, partition.partition));
+        names.push(name());
         because.extend(doubts.iter().map(|(id, doubt)| format!("broker {id} {doubt}")));
     }
     groups.into_iter().map(|((_, kind), (names, because))| Risk::new(kind, names, because)).collect()

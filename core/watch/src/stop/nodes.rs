@@ -130,6 +130,14 @@ impl<'a> Nodes<'a> {
         configured.fold(partition.min_isr, usize::max).min(partition.replicas.len())
     }
 
+    /// The brokers on new directories, if the partition waits for their previous ones.
+    pub(super) fn awaited_directories(&self, partition: &Partition) -> Option<&'a [i32]> {
+        let leader = self.brokers.get(&partition.leader?)?;
+        let awaited =
+            leader.service.awaited_directories.get(&partition_key(&partition.topic, partition.partition))?;
+        Some(&awaited.brokers)
+    }
+
     fn hosts(&self, partition: &Partition) -> impl Iterator<Item = &'a BrokerDiagnostics> {
         partition.replicas.iter().filter_map(|id| self.brokers.get(id).copied())
     }

@@ -226,6 +226,7 @@ impl Broker {
             LogEvent::StrayLog { .. } => self.cx.count(Event::StrayLogSetAside),
             LogEvent::StorageUnavailable { .. } => self.cx.count(Event::StorageUnavailable),
             LogEvent::FormerDirectory { .. } => self.cx.count(Event::FormerDirectoryMarked),
+            LogEvent::OutdatedDirectory { .. } => self.cx.count(Event::OutdatedDirectoryMarked),
             LogEvent::RepairBlocked { .. } => self.cx.count(Event::RepairBlocked),
             LogEvent::RepairCompleted { .. } => self.cx.count(Event::RepairCompleted),
             LogEvent::RepairAbandoned { .. } => self.cx.count(Event::RepairAbandoned),

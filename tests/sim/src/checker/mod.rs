@@ -108,7 +108,7 @@ pub(crate) fn topic_number(image: &Image, topic: TopicId, key: &str) -> Option<i
     image.config(ConfigResource::Topic(topic), key)?.parse().ok()
 }
 
-fn allows_unclean_elections(image: &Image, topic: TopicId) -> bool {
+pub(crate) fn allows_unclean_elections(image: &Image, topic: TopicId) -> bool {
     image.config(ConfigResource::Topic(topic), "unclean.leader.election.enable") == Some("true")
 }
 
@@ -209,6 +209,12 @@ impl Checker {
 
     pub(crate) fn accept_loss(&mut self, at: TopicPartition) {
         self.partition(at).may_lose = true;
+    }
+
+    /// Like [`Checker::accept_loss`], in a suspension that was meant to be lossless.
+    pub(crate) fn excuse_loss(&mut self, at: TopicPartition) {
+        self.is_lossless = false;
+        self.accept_loss(at);
     }
 
     pub(crate) fn records_deleted(&mut self, at: TopicPartition, below: Offset) {

@@ -135,7 +135,7 @@ impl Injector {
 
     /// The last step of "A blocked repair" in `docs/operating/damage.md`, once all nodes are back.
     pub(super) fn accept_data_loss(&mut self) -> Checked {
-        if !self.cluster.checker.is_budget_suspended() || !self.pending.is_empty() {
+        if !self.cluster.checker.is_budget_suspended() || self.is_careless || !self.pending.is_empty() {
             self.disturbed_at = self.cx.now();
         }
         let waited = |since| self.cx.now().since(since) > OPERATOR_DELAY;

@@ -7,13 +7,14 @@
 //! - One controller at a time is damaged or wiped, starting from a healthy quorum that can spare it. The voters
 //!   then stay the same until it has recovered.
 //!
-//! The faults in `beyond_budget` ignore it, and have checks of their own. Those in `older_copy` and
-//! `older_controllers` say what else may fail meanwhile.
+//! The faults in `beyond_budget` ignore it, and have checks of their own. Those in `careless`, `older_copy`
+//! and `older_controllers` say what else may fail meanwhile.
 //!
 //! A partition that loses records in a permitted unclean election counts as one loss. Its checks of
 //! durability and retention then end, and those of fencing and recovery still apply.
 
 mod beyond_budget;
+mod careless;
 mod damage;
 mod full_disk;
 mod older_controllers;
@@ -65,6 +66,8 @@ pub(crate) struct Injector {
     /// The impaired broker may have undetected damage until its scrub has completed this many passes.
     scrub_passes_needed: u64,
     has_impaired_controller: bool,
+    /// Whether brokers are on wrong directories. The operator then accepts no loss but by a release.
+    is_careless: bool,
     /// When a node was last down, or the budget last applied.
     disturbed_at: Mono,
 }
@@ -78,6 +81,7 @@ impl Injector {
             unreliable: BTreeSet::new(),
             scrub_passes_needed: 0,
             has_impaired_controller: false,
+            is_careless: false,
             disturbed_at: cx.now(),
         }
     }
@@ -136,6 +140,8 @@ impl Injector {
                 | Fault::LastLeaderEmptied
                 | Fault::FormerDirectory
                 | Fault::LastLeadersFormerDirectory
+                | Fault::WrongDirectoriesAfterFullStop
+                | Fault::WrongDirectoriesInRollingRestart
                 | Fault::SecondCluster
                 | Fault::ControllersRestored => match self.cx.workload.restores {
                     true => (70, 12),
@@ -219,6 +225,9 @@ impl Injector {
             }
             Fault::LastLeaderRestored | Fault::LastLeaderEmptied | Fault::LastLeadersFormerDirectory => {
                 self.replace_last_leaders_directory(fault)
+            }
+            Fault::WrongDirectoriesAfterFullStop | Fault::WrongDirectoriesInRollingRestart => {
+                self.start_on_wrong_directories(fault)
             }
             Fault::ControllersRestored => self.restore_older_controllers(),
             Fault::SecondCluster => self.start_controllers_without_disks(),

@@ -165,6 +165,18 @@ impl Injector {
             return Ok(Replacement { removed, copy: None });
         }
 
+        let copy = self.copy_directory(id)?;
+        let is_former = matches!(fault, Fault::FormerDirectory | Fault::LastLeadersFormerDirectory);
+        if is_former {
+            self.run_on_empty_directory(id)?;
+        }
+        self.work_after_backup()?;
+        let removed = if is_former { Removed::Everything } else { Removed::VisibleFiles };
+        Ok(Replacement { removed, copy: Some(copy) })
+    }
+
+    /// Copies the directory of a broker that is stopped, cut off or healthy.
+    pub(super) fn copy_directory(&mut self, id: BrokerId) -> Checked<SimDisk> {
         let node = Node::Broker(id);
         self.recover()?;
         match self.cx.range(0..3) {
@@ -179,23 +191,20 @@ impl Injector {
             }
             _ => {}
         }
-        let copy = self.cluster.machine(node).disk.copy();
-
-        let is_former = matches!(fault, Fault::FormerDirectory | Fault::LastLeadersFormerDirectory);
-        if is_former {
-            self.run_on_empty_directory(id)?;
-        }
-        self.work_after_backup()?;
-        let removed = if is_former { Removed::Everything } else { Removed::VisibleFiles };
-        Ok(Replacement { removed, copy: Some(copy) })
+        Ok(self.cluster.machine(node).disk.copy())
     }
 
-    /// Restarts a broker without its disk, and lets it catch up.
-    fn run_on_empty_directory(&mut self, id: BrokerId) -> Checked {
+    /// Waits until the controllers recognize former directories.
+    pub(super) fn await_identity(&mut self) -> Checked {
         self.eventually(|it| {
             ensure!(it.cluster.image().identity_enabled(), "the upgrade is not finalized");
             Ok(())
-        })?;
+        })
+    }
+
+    /// Restarts a broker without its disk, and lets it catch up.
+    pub(super) fn run_on_empty_directory(&mut self, id: BrokerId) -> Checked {
+        self.await_identity()?;
         self.settle()?;
 
         self.stop(Node::Broker(id))?;

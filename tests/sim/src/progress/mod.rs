@@ -16,7 +16,7 @@ mod lasting_fault;
 mod monitor;
 mod operator;
 mod probes;
-mod reports;
+pub(crate) mod reports;
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use crate::message::Node;
 use crate::setup::SESSION;
 
 /// A node responds unless it is down or paused.
-pub(super) fn collect(cluster: &Cluster, at: TopicPartition) -> Vec<NodeReport> {
+pub(crate) fn collect(cluster: &Cluster, at: TopicPartition) -> Vec<NodeReport> {
     let brokers = cluster.broker_ids.iter().map(|id| {
         let broker = cluster.broker(*id).map(|it| it.diagnostics(at, partition(&it.image, at)));
         (Node::Broker(*id), explain::Node::Broker(*id), NodeDiagnostics { broker, controller: None })

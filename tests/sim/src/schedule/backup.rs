@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use minikafka_model::BrokerId;
+use minikafka_replication::{Release, ReleaseScope};
 use minikafka_storage::{CLEAN_SHUTDOWN_FILE, CleanShutdown, REPLICATION_CHECKPOINT, SimDisk};
 
 use super::{ControllerBackup, Run, StepResult};
@@ -38,6 +39,24 @@ impl Run {
         let replacement = Replacement { removed: Removed::Everything, copy: disk.map(|disk| disk.0) };
         self.injector.replace_files(BrokerId(broker), &replacement)?;
         Ok(previous)
+    }
+
+    /// Declares that several brokers will start on wrong directories. No committed record may be lost, and the operator
+    /// accepts no loss after the last step.
+    #[track_caller]
+    pub fn be_careless(&mut self) {
+        self.begin("be careless");
+        self.injector.become_careless();
+        for id in self.injector.cluster.broker_ids.clone() {
+            self.injector.cluster.checker.expect_wipe(id);
+        }
+    }
+
+    /// Gives up the previous directories, as `leader elect` does. Returns whether the partition was released.
+    #[track_caller]
+    pub fn release(&mut self, scope: ReleaseScope) -> bool {
+        self.begin(format_args!("release {scope:?}"));
+        self.injector.release(scope).contains(&Release::Released)
     }
 
     /// Runs `rm -r DIR/*` on a stopped broker.

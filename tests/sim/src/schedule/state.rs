@@ -61,6 +61,16 @@ impl State<'_> {
         self.replica(broker, |it| Some(it.leads())).unwrap_or(false)
     }
 
+    /// Whether the leader waits for the previous directories of too many replicas.
+    pub fn awaits_directories(&self) -> bool {
+        self.leader().and_then(|leader| self.replica(leader, Replica::awaited_directories)).is_some()
+    }
+
+    /// Whether `safe-to-stop` approves.
+    pub fn is_safe_to_stop(&self, broker: i32) -> bool {
+        self.0.cluster.check_safe_to_stop(BrokerId(broker)).is_ok()
+    }
+
     /// Whether every running replica has applied the partition's committed state.
     pub fn replicas_know_metadata(&self) -> bool {
         self.0.cluster.replicas_know(self.partition())

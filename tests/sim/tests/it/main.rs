@@ -9,3 +9,4 @@ mod seeded_bugs;
 mod seeds;
 mod stalls;
 mod stragglers;
+mod wrong_directories;

@@ -3,7 +3,7 @@
 use minikafka_sim::schedule::Schedule;
 use minikafka_sim::{Bug, Runs, Setup, World};
 
-use crate::{former_directories, restores, schedules, stalls};
+use crate::{former_directories, restores, schedules, stalls, wrong_directories};
 
 const MAX_SEEDS: u64 = 1000;
 
@@ -102,6 +102,9 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (LogManager::FormerDirectoryTrusted, former_directories::late_follower("2"), LOSS),
         (LogManager::SupersededLogsNotSaved, former_directories::crash_while_waiting(), STALE_READ),
         (LogManager::UnfencedBeforeMarkIsSaved, former_directories::unsaved_mark(), STALE_READ),
+        (LogManager::NewLogsNotSaved, wrong_directories::restart_without_volumes(), LOSS),
+        (LogManager::OutdatedDirectoryTrusted, wrong_directories::outdated_copy(), LOSS),
+        (LogManager::OutdatedDirectoryForgotten, wrong_directories::outdated_copy_started_twice(), LOSS),
         (LogManager::EmptiedBrokerStaysEligible, restores::emptied_eligible_replica(), LOSS),
         (LogManager::MarkerWithoutChecksum, restores::restored_eligible_replica(), LOSS),
         (LogManager::OlderCopyLeadsUnchecked, restores::last_leader_restored_twice(), LOSS),
@@ -119,6 +122,8 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     ];
     let replication = [
         (Replication::FormerDirectoryStopsWaiting, former_directories::crash_while_waiting(), STALE_READ),
+        (Replication::NewLogsTakeOver, wrong_directories::all_volumes_missing([1, 2, 3]), LOSS),
+        (Replication::FirstReturnedDirectoryTakesOver, wrong_directories::stale_volume_returns_first(), LOSS),
         (Replication::OldTailCommitted, former_directories::late_follower("1"), STALE_READ),
         (Replication::OlderCopyComparedByLength, restores::restored_tail(), STALE_READ),
         (Replication::ReadWhileAwaitingFollowers, restores::restored_tail(), STALE_READ),
@@ -299,6 +304,28 @@ fn share_group_bugs_are_caught() {
             World::new(setup).with_bug(bug).simulate().0.broken.is_some_and(|it| it.contains("redelivered"))
         };
         let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} caused no redelivery"));
+        println!("{bug:?}: seed {}", setup.seed);
+        assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
+    }
+}
+
+/// The seeds find these without being steered to them.
+#[test]
+fn a_careless_operator_finds_the_bugs_that_trust_wrong_directories() {
+    use minikafka_log_manager::SeededBug::OutdatedDirectoryTrusted;
+    use minikafka_replication::SeededBug::{FirstReturnedDirectoryTakesOver, NewLogsTakeOver};
+
+    for bug in [
+        Bug::Replication(NewLogsTakeOver),
+        Bug::Replication(FirstReturnedDirectoryTakesOver),
+        Bug::LogManager(OutdatedDirectoryTrusted),
+    ] {
+        let mut setups = (0..MAX_SEEDS).map(|n| Setup::of_seed(Setup::FIRST_RESTORE_SEED + n));
+        let shows = |setup: &Setup| {
+            let (outcome, _) = World::new(setup).with_bug(bug).simulate();
+            outcome.broken.is_some_and(|it| it.contains("lacks committed records"))
+        };
+        let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} was not caught"));
         println!("{bug:?}: seed {}", setup.seed);
         assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
     }

@@ -175,6 +175,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transaction",
             "history",
             "explain",
+            "watch",
         ],
     ),
     ("workspace", &["client", "model", "wire"]),

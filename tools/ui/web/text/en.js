@@ -514,6 +514,7 @@ export const en = {
   "event.shutdown": "Shutdown",
   "event.started_anew": "Log fully truncated",
   "event.former_directory": "Started on a former directory",
+  "event.outdated_directory": "Started on a directory that may be outdated",
   "event.records_lost": "Committed records may be lost",
   "event.storage_available": "Storage available",
   "event.storage_unavailable": "Storage unavailable",

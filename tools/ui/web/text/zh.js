@@ -510,6 +510,7 @@ export const zh = {
   "event.shutdown": "关闭",
   "event.started_anew": "日志已全部截断",
   "event.former_directory": "在曾用目录上启动",
+  "event.outdated_directory": "在可能已过时的目录上启动",
   "event.records_lost": "已提交的记录可能丢失",
   "event.storage_available": "存储已恢复",
   "event.storage_unavailable": "存储不可用",

@@ -229,6 +229,7 @@ impl World {
             position: fetch.position,
             last_epoch: fetch.last_epoch,
             set_aside: fetch.set_aside,
+            is_new: fetch.is_new,
             acknowledged: Some(fetch.position),
             log_start: fetch.log_start,
             cannot_append: fetch.cannot_append,

@@ -1,7 +1,6 @@
-//! Stores which logs are older than what the broker has since had in another directory.
+//! Stores a set of logs that are in doubt, so that a restart does not make them look ordinary.
 //!
-//! The metadata marks a former directory only until its broker is unfenced. From then on this file does, for
-//! each log until it has caught up or has been compared with all other replicas.
+//! Each log stays in its file until it is in sync, or has been compared with all other replicas.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,32 +11,36 @@ use minikafka_storage::{Disk, DiskOp, FileWrite, LogError};
 use crate::checked_line;
 use crate::io_error::io_error;
 
-const FILE_NAME: &str = "minikafka-superseded-logs";
+/// The logs that are older than what the broker has since had in another directory. The metadata marks a former
+/// directory only until its broker is unfenced.
+pub(crate) const SUPERSEDED_LOGS: &str = "minikafka-superseded-logs";
+/// The logs that the broker has started without.
+pub(crate) const NEW_LOGS: &str = "minikafka-new-logs";
 /// Enough for half a million replicas.
 const MAX_BYTES: usize = 16 << 20;
 
 #[derive(Debug, Default)]
-pub(crate) struct SupersededLogs {
+pub(crate) struct MarkedLogs {
     path: PathBuf,
-    /// The logs that are marked as superseded now.
+    /// The logs that are marked now.
     partitions: BTreeSet<TopicPartition>,
     /// What the file lists, or `None` if it is damaged.
     stored: Option<BTreeSet<TopicPartition>>,
 }
 
-impl SupersededLogs {
-    /// Reads the marks of the log directory `dir`. Without the file there are none.
-    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<SupersededLogs, LogError> {
-        let path = dir.join(FILE_NAME);
+impl MarkedLogs {
+    /// Reads the file `name` of the log directory `dir`. Without it there are no marks.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<MarkedLogs, LogError> {
+        let path = dir.join(name);
         let stored = if disk.exists(&path).map_err(io_error(DiskOp::List, dir))? {
             checked_line::read_up_to(disk, &path, MAX_BYTES)?.and_then(|line| decode(&line))
         } else {
             Some(BTreeSet::new())
         };
-        Ok(SupersededLogs { path, partitions: stored.clone().unwrap_or_default(), stored })
+        Ok(MarkedLogs { path, partitions: stored.clone().unwrap_or_default(), stored })
     }
 
-    /// Whether the file cannot be read, so that any log may be superseded.
+    /// Whether the file cannot be read, so that any log may be marked.
     pub(crate) fn is_damaged(&self) -> bool {
         self.stored.is_none()
     }
@@ -50,8 +53,8 @@ impl SupersededLogs {
         self.partitions.extend(partitions);
     }
 
-    pub(crate) fn retain(&mut self, is_superseded: impl FnMut(&TopicPartition) -> bool) {
-        self.partitions.retain(is_superseded);
+    pub(crate) fn retain(&mut self, is_marked: impl FnMut(&TopicPartition) -> bool) {
+        self.partitions.retain(is_marked);
     }
 
     /// Whether the next start would find every mark. A damaged file counts, because it marks all logs.
@@ -102,7 +105,7 @@ mod tests {
         let disk = SimDisk::new();
         let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
-        let restart = || SupersededLogs::read(&disk, dir).unwrap();
+        let restart = || MarkedLogs::read(&disk, dir, SUPERSEDED_LOGS).unwrap();
         let at = |index| TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(index) };
 
         let mut logs = restart();

@@ -1,0 +1,75 @@
+//! Starts a broker without its logs, as after a disk was replaced or was not mounted.
+//!
+//! Each replicated log is marked as *new* until it is in sync. The leader of a partition with too many new logs waits
+//! for the previous directories (`new_directories.rs` in `minikafka_replication`), until the operator *releases* it.
+
+use std::collections::BTreeSet;
+
+use minikafka_model::TopicPartition;
+use minikafka_replication::{Release, ReleaseScope};
+
+use super::{Hosted, LogManager, Logs};
+use crate::marked_logs::MarkedLogs;
+use crate::runtime::Runtime;
+use crate::store::Source;
+
+/// Marks the `replicated` logs that were not found at start-up, if the broker may have them in another directory. A
+/// damaged file of marks stands for all logs. Marks of other logs are dropped.
+pub(super) fn mark_new_logs(
+    new_logs: &mut MarkedLogs,
+    sources: &[(TopicPartition, Source)],
+    replicated: &BTreeSet<TopicPartition>,
+    had_other_directory: bool,
+) {
+    if new_logs.is_damaged() {
+        new_logs.extend(replicated);
+    } else if had_other_directory {
+        let absent = sources.iter().filter(|(_, source)| !matches!(source, Source::Existing(_)));
+        new_logs.extend(&absent.map(|(at, _)| *at).collect());
+    }
+    new_logs.retain(|at| replicated.contains(at));
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Lets the selected partitions that this broker leads go on without the previous directories of their replicas.
+    /// Returns the outcome for each that waits for any.
+    pub fn release(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        scope: ReleaseScope,
+        is_selected: impl Fn(TopicPartition) -> bool,
+    ) -> Vec<(TopicPartition, Release)> {
+        let damaged = self.with_logs(|logs| {
+            let selected = logs.unhealthy.keys().filter(|at| is_selected(**at));
+            Vec::from_iter(selected.filter_map(|at| logs.hosted.get(at).cloned()))
+        });
+
+        let available = damaged.into_iter().flatten().filter(|hosted| rt.can_lock(&hosted.handle));
+        let outcomes = available.filter_map(|hosted| {
+            let release = rt.update(&hosted.handle, |replica, out| replica.release(scope, out))?;
+            Some((hosted.at, release))
+        });
+        outcomes.collect()
+    }
+
+    /// Unmarks the new logs that are in sync. One that is unopened has no replica to ask.
+    pub(super) fn forget_synced_new_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
+        let is_new = |hosted: &Hosted<H>| {
+            rt.is_stalled(&hosted.handle) || rt.update(&hosted.handle, |replica, _| replica.is_new())
+        };
+        logs.new_logs.retain(|at| logs.unhealthy.contains_key(at) || logs.hosted.get(at).is_some_and(is_new));
+    }
+
+    /// The warning of a leader that hands over although the previous directories have not returned.
+    pub(super) fn loss_of_directories(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+    ) -> Option<String> {
+        let new = rt.update(&hosted.handle, |replica, _| replica.accepted_directories())?;
+        Some(format!(
+            "the partition goes on without any records in the previous data directories of {}",
+            new.names()
+        ))
+    }
+}

@@ -1,0 +1,170 @@
+//! Keeps a partition from going on while its committed records may all be on disks that are not mounted.
+//!
+//! A log is *new* if its broker has started without the one that it had, until it is in sync. Its end says nothing
+//! about the broker's previous directory, so a succession must not rest on such logs:
+//!
+//! 1. Brokers 1 and 2 commit `x` while broker 3 is down. All stop, and start without their volumes.
+//! 2. Broker 3 gets its volume back. It has the newest log of the three, and takes over.
+//! 3. Brokers 1 and 2 get theirs back, and truncate `x`.
+//!
+//! Every committed record is on `min.insync.replicas` replicas. While fewer logs than that are new, one of the
+//! others has it. Otherwise the leader waits, until directories return or the operator gives them up. One new log
+//! alone never blocks a partition, because that is how a failed disk is replaced.
+
+use std::fmt;
+
+use minikafka_model::{BrokerId, seeded_bug};
+
+use crate::damage::Severity;
+use crate::effect::Effect;
+use crate::leader::Leader;
+use crate::replica::Replica;
+use crate::seeded::SeededBug;
+use crate::state::ReplicaState;
+
+/// The replicas of a partition that are on new directories, if they are too many to go on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewDirectories {
+    /// At least two, in ascending order.
+    pub brokers: Vec<BrokerId>,
+    /// Whether no replica has kept its directory.
+    pub is_every_replica: bool,
+}
+
+/// Which partitions the operator lets go on without the previous directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReleaseScope {
+    /// Those whose replicas are all on new directories.
+    AllReplicasNew,
+    /// Also those that go on with the log of another replica, which may be behind.
+    Any,
+}
+
+/// What [`Replica::release`] has done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Release {
+    /// The most complete replica takes over with its next fetch.
+    Released,
+    /// These followers have not reported yet, so it is unknown what their directories hold.
+    Unreported(Vec<BrokerId>),
+    /// A replica has kept its directory, and the scope does not cover that.
+    OutOfScope(NewDirectories),
+}
+
+impl Replica {
+    /// Records that the broker has started without this log, so that it is new until it is in sync.
+    pub fn mark_new(&mut self) {
+        if let Some(online) = self.online_mut() {
+            online.state.is_new = true;
+        }
+    }
+
+    /// Whether [`Replica::mark_new`] still applies.
+    pub fn is_new(&self) -> bool {
+        self.state().is_some_and(|replica| replica.is_new)
+    }
+
+    /// The new directories that keep this leader from going on.
+    pub fn awaited_directories(&self) -> Option<NewDirectories> {
+        let (leader, replica) = self.as_leader()?;
+        leader.awaited_directories(replica)
+    }
+
+    /// The new directories with which this leader goes on, because the operator or the topic accepts the loss.
+    pub fn accepted_directories(&self) -> Option<NewDirectories> {
+        let (leader, replica) = self.as_leader()?;
+        if leader.accepts_new_directories(replica) { leader.new_directories(replica) } else { None }
+    }
+
+    /// Stops waiting for the previous directories. Returns `None` if this replica does not wait for any.
+    ///
+    /// No log is cut: the newest one takes over, as in any succession.
+    pub fn release(&mut self, scope: ReleaseScope, out: &mut Vec<Effect>) -> Option<Release> {
+        let mut release = None;
+        self.run_as_leader(out, |leader, replica, _| release = leader.give_up_directories(replica, scope));
+        release
+    }
+}
+
+impl Leader {
+    pub(crate) fn awaited_directories(&self, replica: &ReplicaState) -> Option<NewDirectories> {
+        seeded_bug!(replica.config, NewLogsTakeOver => return None);
+        let has_successor = !self.isr.is_alone();
+        if has_successor || self.accepts_new_directories(replica) {
+            None
+        } else {
+            self.new_directories(replica)
+        }
+    }
+
+    fn accepts_new_directories(&self, replica: &ReplicaState) -> bool {
+        self.is_released || replica.config.allows_unclean_elections
+    }
+
+    /// The new logs, if only their number stands between this leader and the end of its succession.
+    fn new_directories(&self, replica: &ReplicaState) -> Option<NewDirectories> {
+        let could_go_on = match replica.severity()? {
+            Severity::Superseded => true,
+            severity @ Severity::TailLost(_) => {
+                self.reported_ends.values().any(|end| replica.can_be_replaced_by(*end, severity))
+            }
+            // These logs were the last leader's own, or wait only for a few seconds.
+            _ => false,
+        };
+        if !could_go_on || !self.unreported_followers().is_empty() {
+            return None;
+        }
+
+        let followers = self.followers.keys().filter(|id| self.new_followers.contains(id));
+        let mut brokers = Vec::from_iter(followers.copied());
+        if replica.is_new {
+            brokers.push(replica.broker_id);
+            brokers.sort_unstable();
+        }
+
+        let too_many = replica.effective_min_isr().max(2);
+        seeded_bug!(replica.config, FirstReturnedDirectoryTakesOver => let too_many = replica.replicas.len());
+        let is_every_replica = brokers.len() == replica.replicas.len();
+        (brokers.len() >= too_many).then_some(NewDirectories { brokers, is_every_replica })
+    }
+
+    fn give_up_directories(&mut self, replica: &ReplicaState, scope: ReleaseScope) -> Option<Release> {
+        let unreported = self.unreported_followers();
+        if replica.is_new && replica.is_read_only() && self.isr.is_alone() && !unreported.is_empty() {
+            return Some(Release::Unreported(unreported));
+        }
+
+        let new = self.awaited_directories(replica)?;
+        if scope == ReleaseScope::AllReplicasNew && !new.is_every_replica {
+            return Some(Release::OutOfScope(new));
+        }
+        self.is_released = true;
+        Some(Release::Released)
+    }
+}
+
+impl NewDirectories {
+    /// The brokers in a sentence, as `brokers 1, 2 and 3`.
+    pub fn names(&self) -> String {
+        let mut ids = Vec::from_iter(self.brokers.iter().map(BrokerId::to_string));
+        let last = ids.pop().unwrap_or_default();
+        format!("brokers {} and {last}", ids.join(", "))
+    }
+}
+
+/// Says why the partition waits, and the two ways out.
+impl fmt::Display for NewDirectories {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (holders, election) = if self.is_every_replica {
+            ("any records are only in their previous ones", "empty")
+        } else {
+            ("their previous ones may have the only copies of committed records", "unclean")
+        };
+        write!(
+            f,
+            "{} have started on new data directories, so {holders}. Restart them on those: check log.dirs and \
+             its mount. If those are gone for good, run `minikafka leader elect --all --type {election}`",
+            self.names()
+        )
+    }
+}

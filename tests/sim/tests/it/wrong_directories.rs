@@ -1,0 +1,246 @@
+//! Schedules in which brokers start without their volumes, or on an outdated copy of their directory.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_replication::{ReleaseScope, Severity};
+use minikafka_sim::Event;
+use minikafka_sim::schedule::{Backup, CONTROLLER, Run, Schedule, StepResult};
+
+use crate::schedules::THREE_BROKERS;
+
+/// Longer than any wait that has a limit.
+const LONG: Duration = Duration::from_secs(12);
+
+type Volumes = BTreeMap<i32, Backup>;
+
+fn crash_all(run: &mut Run) -> StepResult {
+    [1, 2, 3].into_iter().try_for_each(|broker| run.crash(broker))
+}
+
+/// Leaves broker 3 with five records, and the others with ten.
+fn leave_broker_3_behind(run: &mut Run) -> StepResult {
+    run.write(5)?;
+    run.crash(3)?;
+    run.write(5)?;
+    run.crash(1)?;
+    run.crash(2)
+}
+
+/// Starts all brokers, and these without their volumes.
+fn start_without(run: &mut Run, brokers: &[i32]) -> Result<Volumes, String> {
+    run.be_careless();
+    let mut volumes = Volumes::new();
+    for broker in brokers {
+        volumes.insert(*broker, run.swap_disk(*broker, None)?);
+    }
+    run.heal()?;
+    Ok(volumes)
+}
+
+fn remount(run: &mut Run, volumes: &mut Volumes, broker: i32) -> StepResult {
+    run.until("it is safe to stop", |it| it.is_safe_to_stop(broker))?;
+    run.stop(broker)?;
+    run.swap_disk(broker, volumes.remove(&broker))?;
+    run.start(broker)
+}
+
+/// Gives any succession the time to end.
+fn let_time_pass(run: &mut Run) -> StepResult {
+    run.expect_for(LONG, "time passes", |_| true)
+}
+
+fn await_recovery(run: &mut Run, end: i64) -> StepResult {
+    run.until("all replicas have the records", |it| {
+        it.isr() == [1, 2, 3] && (1..=3).all(|broker| it.log_end(broker) == Some(end))
+    })
+}
+
+#[test]
+fn volumes_that_return_one_at_a_time_keep_their_records() {
+    for order in [[1, 2, 3], [3, 1, 2], [2, 3, 1]] {
+        all_volumes_missing(order).check();
+    }
+    all_volumes_missing([1, 2, 3]).with_config("min.insync.replicas", "1").check();
+}
+
+pub(crate) fn all_volumes_missing(order: [i32; 3]) -> Schedule {
+    Schedule::new(THREE_BROKERS, move |run| {
+        run.write(5)?;
+        crash_all(run)?;
+        let mut volumes = start_without(run, &[1, 2, 3])?;
+        let_time_pass(run)?;
+
+        order.into_iter().try_for_each(|broker| remount(run, &mut volumes, broker))?;
+        await_recovery(run, 5)
+    })
+}
+
+#[test]
+fn the_first_volume_to_return_does_not_lead_although_it_is_behind() {
+    stale_volume_returns_first().check();
+}
+
+pub(crate) fn stale_volume_returns_first() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        leave_broker_3_behind(run)?;
+        let mut volumes = start_without(run, &[1, 2, 3])?;
+        remount(run, &mut volumes, 3)?;
+        let_time_pass(run)?;
+        run.expect("its copy is not safe to stop", |it| !it.is_safe_to_stop(3))?;
+
+        remount(run, &mut volumes, 1)?;
+        remount(run, &mut volumes, 2)?;
+        await_recovery(run, 10)
+    })
+}
+
+#[test]
+fn the_wait_outlasts_a_restart_of_every_broker() {
+    restart_without_volumes().check();
+}
+
+pub(crate) fn restart_without_volumes() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        crash_all(run)?;
+        start_without(run, &[1, 2, 3])?;
+        run.until("the partition waits", |it| it.awaits_directories())?;
+
+        crash_all(run)?;
+        run.heal()?;
+        let_time_pass(run)?;
+        run.expect("it waits again", |it| it.awaits_directories())?;
+        assert!(run.release(ReleaseScope::AllReplicasNew));
+        await_recovery(run, 0)
+    })
+}
+
+#[test]
+fn only_an_unclean_release_goes_on_with_a_replica_that_may_be_behind() {
+    Schedule::new(THREE_BROKERS, |run| {
+        leave_broker_3_behind(run)?;
+        start_without(run, &[1, 2])?;
+        run.until("the partition waits", |it| it.awaits_directories())?;
+
+        assert!(!run.release(ReleaseScope::AllReplicasNew));
+        run.expect_for(LONG, "it still waits", |it| it.awaits_directories())?;
+        assert!(run.release(ReleaseScope::Any));
+        await_recovery(run, 5)
+    })
+    .check();
+}
+
+#[test]
+fn one_replaced_disk_never_blocks_even_a_partition_without_records() {
+    for (broker, records) in [(1, 0), (2, 0), (3, 0), (1, 5), (3, 5)] {
+        Schedule::new(THREE_BROKERS, move |run| {
+            run.write(records)?;
+            crash_all(run)?;
+            start_without(run, &[broker])?;
+            run.write(1)
+        })
+        .with_config("min.insync.replicas", "1")
+        .check();
+    }
+}
+
+/// The marks of the first two must be gone when the third is replaced.
+#[test]
+fn disks_that_were_replaced_earlier_do_not_count() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        for broker in [1, 2] {
+            run.stop(broker)?;
+            start_without(run, &[broker])?;
+            await_recovery(run, 5)?;
+        }
+        let_time_pass(run)?;
+
+        [1, 2, 3].into_iter().try_for_each(|broker| run.stop(broker))?;
+        run.lose_power(2)?;
+        start_without(run, &[3])?;
+        await_recovery(run, 5)
+    })
+    .with_config("min.insync.replicas", "1")
+    .check();
+}
+
+#[test]
+fn a_topic_that_allows_unclean_elections_does_not_wait() {
+    Schedule::new(THREE_BROKERS, |run| {
+        crash_all(run)?;
+        start_without(run, &[1, 2, 3])?;
+        run.write(1)
+    })
+    .with_config("unclean.leader.election.enable", "true")
+    .check();
+}
+
+/// Leaves all brokers down. Broker 1 was the last leader with ten records, and has a copy with five.
+fn return_to_old_disk(run: &mut Run) -> StepResult {
+    run.write(5)?;
+    run.stop(1)?;
+    let old_disk = run.back_up(1);
+    run.start(1)?;
+    run.until("it is in sync", |it| it.isr() == [1, 2, 3])?;
+    run.write(5)?;
+
+    for broker in [2, 3, 1] {
+        run.crash(broker)?;
+        run.until("it is fenced", |it| !it.isr().contains(&broker))?;
+    }
+    run.swap_disk(1, Some(old_disk)).map(drop)
+}
+
+#[test]
+fn an_outdated_copy_of_the_last_leader_hands_over() {
+    outdated_copy().check();
+}
+
+pub(crate) fn outdated_copy() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        return_to_old_disk(run)?;
+        run.start(2)?;
+        run.start(3)?;
+        run.start(1)?;
+        await_recovery(run, 10)
+    })
+}
+
+#[test]
+fn an_outdated_copy_is_still_in_doubt_after_a_crash() {
+    outdated_copy_started_twice().check();
+}
+
+pub(crate) fn outdated_copy_started_twice() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        return_to_old_disk(run)?;
+        run.start(1)?;
+        run.until("it has opened its log", |it| it.log_end(1) == Some(5))?;
+        run.crash(1)?;
+        run.heal()?;
+        await_recovery(run, 10)
+    })
+}
+
+#[test]
+fn an_interrupted_start_waits_only_briefly_for_followers_that_stay_down() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        [2, 3, 1].into_iter().try_for_each(|broker| run.stop(broker))?;
+        let old_epoch = run.state().broker_epoch(1);
+        run.cut(CONTROLLER, 1);
+        run.start(1)?;
+        run.until("the registration is committed", |it| it.broker_epoch(1) > old_epoch)?;
+        run.crash(1)?;
+        run.reconnect();
+
+        run.start(1)?;
+        run.until("its log is in doubt", |it| it.damage(1) == Some(Severity::Outdated))?;
+        run.expect("it has said so", |it| it.has_seen(Event::OutdatedDirectoryMarked))?;
+        run.within(LONG, "it leads alone", |it| it.takes_writes(1))
+    })
+    .with_config("min.insync.replicas", "1")
+    .check();
+}
