@@ -34,6 +34,7 @@ from clients import BROKER, ask, configure, produce_all, read_all, reassign
 from confluent_kafka import Consumer, Producer, TopicPartition
 from deployment import mount, unmount
 from group_support import Group
+from runner import minikafka
 
 FIXTURES = lab.ROOT / "tests" / "upgrade"
 CODECS = ["none", "gzip", "snappy", "zstd"]
@@ -197,6 +198,25 @@ def check_move(c: lab.Cluster) -> None:
     assert read_all(c.bootstrap, "moving") == MOVING
 
 
+def fill_new_logs(c: lab.Cluster) -> None:
+    """Leaves a topic that waits for the previous directories of both its replicas."""
+    c.create("waiting", [[1, 2]], retention_ms=-1, segment_index_bytes=1024)
+    brokers = [c.brokers[1], c.brokers[2]]
+    for broker in brokers:
+        broker.stop()
+    for broker in brokers:
+        shutil.rmtree(unmount(broker))
+        broker.start()
+    for broker in brokers:
+        broker.ready()
+
+
+def check_new_logs(c: lab.Cluster) -> None:
+    released = minikafka("leader elect --all --type empty", bootstrap=c.bootstrap)
+    assert released.stdout == "waiting-0: elected\n"
+    assert produce_all(c.bootstrap, "waiting", [b"new"]) == [(b"new", None, 0)]
+
+
 def fill_former_directory(c: lab.Cluster) -> None:
     """Gives broker 3 a new disk, and keeps what identifies the old one."""
     broker = c.brokers[3]
@@ -333,6 +353,8 @@ def write(ending: str, version: str, release: str | None = None) -> None:
     with tempfile.TemporaryDirectory() as data:
         with lab.Cluster(config=config, timers=lab.LAB, data=data) as c:
             c.http_headers = {"Authorization": f"Bearer {HTTP_TOKEN}"}
+            if int(version) >= 10 and not release:
+                fill_new_logs(c)
             if int(version) >= 8:
                 fill_former_directory(c)
             if int(version) >= 4:

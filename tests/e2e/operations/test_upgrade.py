@@ -20,6 +20,7 @@ from upgrade_fixture import (
     StoredShareGroup,
     check_former_directory,
     check_move,
+    check_new_logs,
     check_share_updates,
     in_sync,
     transact,
@@ -28,9 +29,9 @@ from upgrade_fixture import (
 
 # The name of each pair of archives, and its format version.
 RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6, "release-0.4.0": 8, "release-0.5.0": 9}
-ARCHIVES = {f"format-{version}": version for version in range(1, 10)} | RELEASES
+ARCHIVES = {f"format-{version}": version for version in range(1, 11)} | RELEASES
 # The oldest and the newest data. The other archives are slow tests.
-IN_THE_GATE = {"format-1-killed", "format-9-killed", "release-0.5.0-stopped", "release-0.5.0-killed"}
+IN_THE_GATE = {"format-1-killed", "format-10-killed", "release-0.5.0-stopped", "release-0.5.0-killed"}
 
 
 def archives(names):
@@ -48,6 +49,7 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
     identities = {path: path.read_text() for path in tmp_path.rglob("meta.properties")}
     assert len(identities) == 6
     has_superseded_logs = any(tmp_path.rglob("minikafka-superseded-logs"))
+    has_new_logs = any(tmp_path.rglob("minikafka-new-logs"))
     # The second start opens what this build made of the old files.
     for added in ([b"first"], [b"first", b"second"]):
         with lab.Cluster(data=tmp_path) as c:
@@ -74,7 +76,10 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
             if version >= 8:
                 check_former_directory(c)
             lab.eventually("`up` finalizes the highest level", lambda: level(c) == HIGHEST, 30)
-            kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
+            if has_new_logs and added == [b"first"]:
+                check_new_logs(c)
+            events = [event for node in c.brokers.values() for event in c.kinds(node)]
+            kinds = {event["kind"] for event in events if event.get("topic") != "waiting"}
             if has_superseded_logs and added == [b"first"]:
                 assert read_all(c.bootstrap, "superseded") == [(0, b"early"), (1, b"late")]
                 kinds -= {"repair_blocked", "repair_completed"}
