@@ -101,6 +101,8 @@ pub enum SeededBug {
     OutdatedDirectoryTrusted,
     /// A broker forgets at its next start that its directory has missed a run.
     OutdatedDirectoryForgotten,
+    /// The checkpoints keep the entries of a lost log that is no longer assigned.
+    UnassignedLogsRemembered,
 }
 
 impl SeededBug {

@@ -87,6 +87,7 @@ impl<H: Clone> LogManager<H> {
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
             self.directory_error(rt, &error);
         }
+        self.forget_unassigned_logs(rt, &image, &partitions);
 
         // The logs are in doubt if the broker has used another directory since (superseded), it lacks them
         // (new), the controllers have lost metadata (unverified), or the files may be a backup (older copies).
@@ -130,6 +131,29 @@ impl<H: Clone> LogManager<H> {
         logs.assign_roles(rt, logs.hosted.keys());
         rt.leaders_ready();
         Ok(logs)
+    }
+
+    /// Drops the checkpoint entries of lost logs that are no longer assigned. They would pass for a loss in a later
+    /// topic of the same name. The entries of `strays` go when those are renamed.
+    fn forget_unassigned_logs(
+        &self,
+        rt: &impl Runtime,
+        image: &RegisteredImage,
+        strays: &BTreeMap<CheckpointName, PartitionDir>,
+    ) {
+        seeded_bug!(self.config, UnassignedLogsRemembered => return);
+        let is_assigned = |(topic, partition): &CheckpointName| {
+            let state = image.topic_by_name(topic).and_then(|topic| topic.partitions.get(partition));
+            state.is_some_and(|state| state.replicas.contains(&self.config.broker))
+        };
+
+        let listed = self.store.directory.checkpointed_names().into_iter();
+        let gone = Vec::from_iter(listed.filter(|name| !is_assigned(name) && !strays.contains_key(name)));
+        if !gone.is_empty()
+            && let Err(error) = self.store.update_checkpoints(&gone)
+        {
+            self.directory_error(rt, &error);
+        }
     }
 
     /// Decides where the log of each assigned replica comes from. It takes the directories that it uses out

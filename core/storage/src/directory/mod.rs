@@ -232,6 +232,12 @@ impl LogDirectory {
         checkpoints.get(&checkpoint).is_some_and(|it| !it.offsets.is_empty())
     }
 
+    /// The partitions that any checkpoint lists.
+    pub fn checkpointed_names(&self) -> BTreeSet<CheckpointName> {
+        let checkpoints = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        checkpoints.values().flat_map(|it| it.offsets.keys().cloned()).collect()
+    }
+
     /// Looks up a checkpointed offset.
     pub fn checkpointed(
         &self,

@@ -67,6 +67,13 @@ impl Run {
             .replace_files(BrokerId(broker), &Replacement { removed: Removed::VisibleFiles, copy: None })
     }
 
+    /// Runs `rm -r DIR/*/` on a stopped broker, which leaves the checkpoints.
+    #[track_caller]
+    pub fn remove_logs(&mut self, broker: i32) -> StepResult {
+        self.begin(format_args!("remove the logs of {broker}"));
+        self.injector.replace_files(BrokerId(broker), &Replacement { removed: Removed::Logs, copy: None })
+    }
+
     /// Rewrites the clean shutdown marker of a stopped broker as Kafka and release 0.2.0 write it.
     #[track_caller]
     pub fn remove_marker_checksum(&mut self, broker: i32) -> StepResult {

@@ -105,6 +105,7 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (LogManager::NewLogsNotSaved, wrong_directories::restart_without_volumes(), LOSS),
         (LogManager::OutdatedDirectoryTrusted, wrong_directories::outdated_copy(), LOSS),
         (LogManager::OutdatedDirectoryForgotten, wrong_directories::outdated_copy_started_twice(), LOSS),
+        (LogManager::UnassignedLogsRemembered, wrong_directories::lost_log_assigned_again(), "no damage"),
         (LogManager::EmptiedBrokerStaysEligible, restores::emptied_eligible_replica(), LOSS),
         (LogManager::MarkerWithoutChecksum, restores::restored_eligible_replica(), LOSS),
         (LogManager::OlderCopyLeadsUnchecked, restores::last_leader_restored_twice(), LOSS),

@@ -244,3 +244,26 @@ fn an_interrupted_start_waits_only_briefly_for_followers_that_stay_down() {
     .with_config("min.insync.replicas", "1")
     .check();
 }
+
+#[test]
+fn a_log_that_was_lost_and_moved_away_is_not_missed_when_it_is_assigned_again() {
+    lost_log_assigned_again().check();
+}
+
+pub(crate) fn lost_log_assigned_again() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.stop(3)?;
+        run.remove_logs(3)?;
+        run.reassign(&[1, 2])?;
+        run.until("it is moved away", |it| it.replicas() == [1, 2])?;
+        run.start(3)?;
+        run.until("it is back", |it| it.is_active(3))?;
+
+        run.stop(3)?;
+        run.reassign(&[1, 2, 3])?;
+        run.start(3)?;
+        await_recovery(run, 5)?;
+        run.expect("it has reported no damage", |it| !it.has_seen(Event::DamageFound))
+    })
+}
