@@ -153,6 +153,7 @@ impl DiagnosticsService {
             shortage: published.shortage.clone(),
             quorum: Some(self.quorum(&published, now)),
             refused_nodes: self.shared.refused_nodes(),
+            waiting_duplicates: self.shared.waiting_duplicates(),
             stop_leases: Some(self.shared.stop_leases.lock().current(now)),
         }
     }

@@ -15,6 +15,7 @@ use minikafka_quorum::{Claimant, Membership, Superseded};
 use minikafka_raft::{VoterSet, VotersAt};
 
 use crate::cluster_codec;
+use crate::refusals::IdConflict;
 use crate::shared::Shared;
 
 /// Builds the handshake with which this controller opens its stream to `to`.
@@ -81,9 +82,14 @@ pub(crate) fn check(
         ours.check_founding(Claimant::OlderRelease(id), Some(Founding::WITHOUT_ID))?;
     }
 
-    if let Err(reason) = check_not_duplicate(ours, id, hello) {
-        ours.refusals.lock().record_duplicate(ours.clock.mono(), id, hello.endpoint.clone(), reason.clone());
-        return Err(reason);
+    if let Some(conflict) = id_conflict(ours, id, hello)? {
+        ours.refusals.lock().record_duplicate(
+            ours.clock.mono(),
+            id,
+            hello.endpoint.clone(),
+            conflict.clone(),
+        );
+        return Err(conflict.reason);
     }
     ours.refusals.lock().record_accepted(id, &hello.endpoint);
 
@@ -104,9 +110,9 @@ fn committed_voters(hello: &Hello) -> Option<VotersAt> {
     })
 }
 
-/// Refuses a peer whose id belongs to another host: one that has superseded it, or one that is connected
+/// Finds out whether a peer's id belongs to another host: one that has superseded it, or one that is connected
 /// under that id. The operator can override the first check with `force-registration`.
-fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<(), String> {
+fn id_conflict(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<Option<IdConflict>, String> {
     if !hello.forced
         && let Some(own_voters) = &ours.published.load().committed_voters
         && let Some(voters) = &committed_voters(hello)
@@ -114,7 +120,9 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
         let directory = cluster_codec::directory(&hello.directory_id)?;
         let forced_over = &cluster_codec::directories(&hello.forced_over)?;
         let membership = Membership { id: peer, directory, endpoint: &hello.endpoint, voters, forced_over };
-        membership.check(own_voters).map_err(|superseded| superseded.to_string())?;
+        if let Err(superseded) = membership.check(own_voters) {
+            return Ok(Some(IdConflict { reason: superseded.to_string(), is_superseded: true }));
+        }
     }
 
     let addresses = &ours.addresses;
@@ -122,14 +130,15 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
     if let Some(other) = other_process
         && addresses.is_dynamic()
     {
-        return Err(format!(
+        let reason = format!(
             "controller {peer} is already connected from {:?}, so the one at {:?} is refused; stop that second one, choose \
              another node.id, or set minikafka.cluster.copy.name on a restored copy. If the first one's host has died, \
              its connection ends within a minute",
             other.endpoint, hello.endpoint
-        ));
+        );
+        return Ok(Some(IdConflict { reason, is_superseded: false }));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Fails if the peer's voters show that this controller has been superseded. While its successor is down, the

@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use minikafka_control::Duplicate;
-use minikafka_explain::{RefusalReason, RefusedNode};
+use minikafka_explain::{RefusalReason, RefusedNode, WaitingDuplicate};
 use minikafka_model::{ControllerId, Founding, FoundingMismatch, Mono};
 use minikafka_quorum::{Claim, Claimant, Claims};
 
 /// How long a duplicate is listed after its last attempt. It exceeds systemd's delay in restarting a node.
 const DUPLICATE_LIFETIME: Duration = Duration::from_secs(10);
+/// The most duplicate controllers that are remembered.
+const MAX_DUPLICATES: usize = 64;
 
 /// This controller's own place, which decides how serious a claim is.
 #[derive(Debug, Clone, Copy)]
@@ -23,10 +25,17 @@ pub(crate) struct OwnQuorum {
     pub(crate) is_sole_voter: bool,
 }
 
+/// Why a controller is refused the id that it claims.
+#[derive(Debug, Clone)]
+pub(crate) struct IdConflict {
+    pub(crate) reason: String,
+    /// Whether it stays refused after the holder of the id has stopped.
+    pub(crate) is_superseded: bool,
+}
+
 #[derive(Debug)]
 struct DuplicateController {
-    endpoint: String,
-    reason: String,
+    conflict: IdConflict,
     last_attempt: Mono,
 }
 
@@ -42,32 +51,59 @@ pub(crate) struct Refusals {
     /// The last claim that caused a suspension. It stays in the report, because clients may still come here
     /// after the other cluster has stopped calling.
     last_suspension: Option<Claim>,
-    duplicates: BTreeMap<ControllerId, DuplicateController>,
+    /// By the id that they claim, and by their endpoint.
+    duplicates: BTreeMap<(ControllerId, String), DuplicateController>,
 }
 
 impl Refusals {
-    pub(crate) fn record_duplicate(&mut self, now: Mono, id: ControllerId, endpoint: String, reason: String) {
+    pub(crate) fn record_duplicate(
+        &mut self,
+        now: Mono,
+        id: ControllerId,
+        endpoint: String,
+        conflict: IdConflict,
+    ) {
         self.duplicates.retain(|_, duplicate| duplicate.is_recent(now));
-        self.duplicates.insert(id, DuplicateController { endpoint, reason, last_attempt: now });
+        let key = (id, endpoint);
+        if self.duplicates.len() < MAX_DUPLICATES || self.duplicates.contains_key(&key) {
+            self.duplicates.insert(key, DuplicateController { conflict, last_attempt: now });
+        }
     }
 
     /// Forgets a duplicate that has been accepted. The replacement of a dead host looks like a duplicate
     /// until that host's connection has ended.
     pub(crate) fn record_accepted(&mut self, id: ControllerId, endpoint: &str) {
-        if self.duplicates.get(&id).is_some_and(|duplicate| duplicate.endpoint == endpoint) {
-            self.duplicates.remove(&id);
-        }
+        self.duplicates.remove(&(id, endpoint.to_owned()));
     }
 
-    /// Lists the claims, then the duplicate `brokers`, then the duplicate controllers.
+    /// The duplicate `brokers` and controllers that are refused only while the holder of their id runs.
+    pub(crate) fn waiting_duplicates(&self, now: Mono, brokers: &[Duplicate]) -> Vec<WaitingDuplicate> {
+        let brokers = brokers.iter().filter(|broker| !broker.is_superseded).map(|broker| WaitingDuplicate {
+            node: broker.broker.0,
+            address: broker.addresses.clone(),
+            may_be_restart: !broker.is_confirmed(),
+        });
+        let controllers = self
+            .duplicates
+            .iter()
+            .filter(|(_, duplicate)| duplicate.is_recent(now) && !duplicate.conflict.is_superseded)
+            .map(|((id, endpoint), _)| WaitingDuplicate {
+                node: id.0,
+                address: endpoint.escape_debug().to_string(),
+                may_be_restart: false,
+            });
+        brokers.chain(controllers).collect()
+    }
+
+    /// Lists the claims, then the confirmed ones of the duplicate `brokers`, then the duplicate controllers.
     pub(crate) fn list(&mut self, now: Mono, own: OwnQuorum, brokers: &[Duplicate]) -> Vec<RefusedNode> {
         let mut refused = self.list_claims(now, own);
 
-        for broker in brokers {
+        for broker in brokers.iter().filter(|broker| broker.is_confirmed()) {
             refused.push(RefusedNode { reason: RefusalReason::Duplicate, text: describe_duplicate(broker) });
         }
         for controller in self.duplicates.values().filter(|duplicate| duplicate.is_recent(now)) {
-            let text = format!("A duplicate keeps trying to join: {}.", controller.reason);
+            let text = format!("A duplicate keeps trying to join: {}.", controller.conflict.reason);
             refused.push(RefusedNode { reason: RefusalReason::Duplicate, text });
         }
         refused

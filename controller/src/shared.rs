@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use minikafka_control::Duplicate;
-use minikafka_explain::{RefusalReason, RefusedNode};
+use minikafka_explain::{RefusalReason, RefusedNode, WaitingDuplicate};
 use minikafka_metadata::Image;
 use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, WallMs,
@@ -116,7 +116,7 @@ pub(crate) struct PublishedState {
     pub(crate) directory: DirectoryId,
     /// The newest set of voters that is known to be committed.
     pub(crate) committed_voters: Option<VotersAt>,
-    /// The processes that want the id of another broker, while this controller is active.
+    /// The processes that want the id of another broker, confirmed or not, while this controller is active.
     pub(crate) duplicates: Vec<Duplicate>,
     pub(crate) stats: Stats,
     /// The committed metadata.
@@ -143,7 +143,7 @@ impl PublishedState {
             shortage: engine.shortage(),
             directory: engine.directory_id(),
             committed_voters: engine.raft().committed_voters().cloned(),
-            duplicates: engine.control().duplicates(now),
+            duplicates: engine.control().possible_duplicates(now),
             stats: engine.stats(),
             image: engine.image().clone(),
             sessions,
@@ -239,6 +239,11 @@ impl Shared {
         let is_sole_voter = published.quorum.voters.iter().map(|voter| voter.id).eq([self.id]);
         let own = OwnQuorum { id: self.id, founding: self.identity.founding(), is_sole_voter };
         self.refusals.lock().list(self.clock.mono(), own, &published.duplicates)
+    }
+
+    /// The processes that would take another node's id if that node stopped.
+    pub(crate) fn waiting_duplicates(&self) -> Vec<WaitingDuplicate> {
+        self.refusals.lock().waiting_duplicates(self.clock.mono(), &self.published.load().duplicates)
     }
 
     /// Why the brokers must refuse clients, or `None` if they may serve them. They must while this

@@ -160,8 +160,13 @@ impl Control {
 
     /// The processes that keep trying to register with the id of another broker.
     pub fn duplicates(&self, now: Mono) -> Vec<Duplicate> {
+        self.possible_duplicates(now).into_iter().filter(Duplicate::is_confirmed).collect()
+    }
+
+    /// Like [`Control::duplicates`], with those that may still turn out to be the restart of a crashed broker.
+    pub fn possible_duplicates(&self, now: Mono) -> Vec<Duplicate> {
         let Some(active) = &self.active else { return Vec::new() };
-        active.sessions.duplicates.confirmed(now).cloned().collect()
+        active.sessions.duplicates.current(now).cloned().collect()
     }
 
     /// Advances past a Raft entry that contains no metadata.

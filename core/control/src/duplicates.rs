@@ -41,6 +41,11 @@ impl Duplicate {
         self.heartbeats >= HEARTBEATS_OF_LIVE_BROKER
     }
 
+    /// Whether it is known not to be a restart of the registered process.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_superseded || self.runs_beside_other()
+    }
+
     fn keeps_trying(&self, now: Mono) -> bool {
         now.since(self.last_attempt) < LIFETIME
     }
@@ -99,12 +104,9 @@ impl Duplicates {
         });
     }
 
-    /// The processes that are still trying, and are known not to be a restart of the registered one.
-    pub(crate) fn confirmed(&self, now: Mono) -> impl Iterator<Item = &Duplicate> {
-        self.0.values().filter(move |duplicate| {
-            let is_proven = duplicate.is_superseded || duplicate.runs_beside_other();
-            duplicate.keeps_trying(now) && is_proven
-        })
+    /// The processes that are still trying.
+    pub(crate) fn current(&self, now: Mono) -> impl Iterator<Item = &Duplicate> {
+        self.0.values().filter(move |duplicate| duplicate.keeps_trying(now))
     }
 }
 

@@ -81,7 +81,7 @@ pub use report::{
     AddressFault, AddressFaultKind, AutoCreation, AwaitedDirectories, BrokerDiagnostics, BrokerLiveness,
     ControllerDiagnostics, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics,
     NodeReport, PartitionDiagnostics, QuorumDiagnostics, Recent, RefusalReason, RefusedNode,
-    ReplicaDiagnostics, Role, ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace,
+    ReplicaDiagnostics, Role, ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace, WaitingDuplicate,
 };
 pub use response::Response;
 pub use risks::{quorum_risk, setting_risk};

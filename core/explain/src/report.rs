@@ -384,6 +384,9 @@ pub struct ControllerDiagnostics {
     /// The nodes that it keeps refusing.
     #[serde(default)]
     pub refused_nodes: Vec<RefusedNode>,
+    /// The processes that it refuses only while another has their id. Absent before 0.6.0.
+    #[serde(default)]
+    pub waiting_duplicates: Vec<WaitingDuplicate>,
     /// The stops that were allowed in the last seconds. Absent before 0.4.0, which grants none.
     #[serde(default)]
     pub stop_leases: Option<Vec<StopLease>>,
@@ -395,6 +398,17 @@ pub struct RefusedNode {
     pub reason: RefusalReason,
     /// Sentences that name the node and the remedy.
     pub text: String,
+}
+
+/// A broker or controller that would take the id of another node as soon as that one stops.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitingDuplicate {
+    /// The id that it claims.
+    pub node: i32,
+    /// Its listeners, as `host:port`.
+    pub address: String,
+    /// Whether the registered broker has yet to show that it still runs. If it has crashed, this is its restart.
+    pub may_be_restart: bool,
 }
 
 /// Why a controller refuses a node.

@@ -142,6 +142,7 @@ impl World {
             shortage: None,
             quorum: None,
             refused_nodes: Vec::new(),
+            waiting_duplicates: Vec::new(),
             stop_leases: None,
         };
 

@@ -109,6 +109,7 @@ fn controller_condition(id: i32, change: impl Fn(&mut ControllerDiagnostics)) ->
         shortage: None,
         quorum: None,
         refused_nodes: Vec::new(),
+        waiting_duplicates: Vec::new(),
         stop_leases: None,
     };
     change(&mut controller);

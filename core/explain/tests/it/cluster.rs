@@ -115,6 +115,7 @@ impl Cluster {
             partition: None,
             brokers: (1..=3).map(liveness).collect(),
             refused_nodes: Vec::new(),
+            waiting_duplicates: Vec::new(),
             stop_leases: None,
         };
         Cluster {

@@ -1,4 +1,4 @@
-//! Predicts whether stopping a node would lose the quorum, a leader or a minimum ISR.
+//! Predicts whether stopping a node would lose the quorum, a leader, a minimum ISR or the node's id.
 //!
 //! Every node in doubt is assumed to leave together with that node.
 
@@ -52,7 +52,16 @@ pub fn safe_to_stop(
     }
     let mut risks = Vec::from_iter(quorum_risk(query.node, &nodes));
     risks.extend(partition_risks(query.node, &nodes, &metadata.partitions));
+    risks.extend(duplicate_risk(query.node, &nodes));
     Ok(StopVerdict::new(query, risks))
+}
+
+/// A duplicate would take the id during the stop, and the real node would then be refused as a replaced one. The
+/// risk is not permanent, because a preStop hook accepts those that are.
+fn duplicate_risk(node: i32, nodes: &Nodes<'_>) -> Option<Risk> {
+    let describe = |address| format!("the process at {address} keeps trying to join as node {node}");
+    let because: BTreeSet<String> = nodes.waiting_duplicates(node).into_iter().map(describe).collect();
+    if because.is_empty() { None } else { Some(Risk::new(RiskKind::Duplicate, Vec::new(), because)) }
 }
 
 /// A broker needs the quorum too, to hand over its partitions. And a controller without a majority may have been

@@ -71,6 +71,17 @@ impl<'a> Nodes<'a> {
         }
     }
 
+    /// The addresses of the processes that wait for a node's id. Any controller may know of one, because the
+    /// duplicate of a controller is refused by the others.
+    pub(super) fn waiting_duplicates(&self, id: i32) -> BTreeSet<&'a str> {
+        let is_registered_and_runs = self.brokers.get(&id).is_some_and(|it| !it.service.registering);
+        let reported = self.controllers.values().copied().flat_map(|it| &it.waiting_duplicates);
+        reported
+            .filter(|duplicate| duplicate.node == id && (is_registered_and_runs || !duplicate.may_be_restart))
+            .map(|duplicate| duplicate.address.as_str())
+            .collect()
+    }
+
     fn has_stop_lease(&self, node: i32) -> bool {
         let lease = StopLease { node, incarnation: self.incarnation(node) };
         self.controllers.values().flat_map(|it| &it.stop_leases).any(|leases| leases.contains(&lease))

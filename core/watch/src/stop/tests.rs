@@ -1,10 +1,11 @@
 use minikafka_explain::{
     BrokerDiagnostics, ControllerDiagnostics, HungDisk, Node, NodeDiagnostics, NodeReport, QuorumDiagnostics,
+    WaitingDuplicate,
 };
 use minikafka_model::{BrokerId, ControllerId, MetadataOffset, Mono, Term};
 use serde_json::{from_value, json};
 
-use super::RiskKind::{self, Leader, MinIsr, Quorum, Unknown};
+use super::RiskKind::{self, Duplicate, Leader, MinIsr, Quorum, Unknown};
 use super::{LeaseRequest, StopError, StopLeases, StopQuery, StopVerdict, safe_to_stop};
 use crate::{Metadata, Partition};
 
@@ -271,5 +272,49 @@ fn a_lease_holds_back_only_conflicting_stops_until_its_node_has_restarted() {
     cluster.controllers[1].stop_leases = Some(leases.current(Mono(0)));
     assert_eq!([1, 2, 101].map(|node| cluster.risks(node)), [vec![], vec![(MinIsr, false)], vec![]]);
     cluster.brokers[0].service.incarnation = Some(7);
+    assert_eq!(cluster.risks(2), []);
+}
+
+fn duplicate(node: i32, may_be_restart: bool) -> WaitingDuplicate {
+    WaitingDuplicate { node, address: "other:9092".into(), may_be_restart }
+}
+
+#[test]
+fn a_waiting_duplicate_is_a_risk_for_its_id_only() {
+    for (node, reporters) in [(2, &[0][..]), (103, &[0, 1]), (101, &[2])] {
+        let mut cluster = Cluster::new(&VOTERS);
+        for reporter in reporters {
+            cluster.controllers[*reporter].waiting_duplicates = vec![duplicate(node, false)];
+        }
+
+        let because = format!("the process at other:9092 keeps trying to join as node {node}");
+        cluster.assert_waits(node, Duplicate, &because);
+        let text = cluster.check(node, false).unwrap().text;
+        assert!(text.contains("stop the duplicate") && text.contains("stop this node anyway"), "{text}");
+        assert_eq!(cluster.risks(1), []);
+    }
+}
+
+#[test]
+fn a_duplicate_hides_no_other_risk() {
+    let mut cluster = Cluster::new(&VOTERS);
+    cluster.controllers[0].waiting_duplicates = vec![duplicate(2, false)];
+    cluster.assign(&[2], &[2], 1);
+    assert_eq!(cluster.risks(2), [(Leader, true), (Duplicate, false)]);
+}
+
+#[test]
+fn the_restart_of_a_crashed_broker_is_no_duplicate() {
+    let mut cluster = Cluster::new(&VOTERS);
+    cluster.controllers[0].waiting_duplicates = vec![duplicate(2, true)];
+    assert_eq!(
+        cluster.risks(2),
+        [(Duplicate, false)],
+        "the registered process responds, so it has not crashed"
+    );
+
+    cluster.brokers[1].service.registering = true;
+    assert_eq!(cluster.risks(2), []);
+    cluster.brokers.remove(1);
     assert_eq!(cluster.risks(2), []);
 }

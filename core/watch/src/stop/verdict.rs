@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 /// The most partitions that one risk lists.
 const MAX_PARTITIONS: usize = 100;
+/// Stopping the running node is also how an operator lets its replacement in.
+const DUPLICATE_REMEDY: &str = ". If that is a mistake, stop the duplicate. If it is meant to replace this node, \
+    stop this node anyway once no other risk is listed, and keep it from starting again";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StopError {
@@ -104,6 +107,8 @@ pub enum RiskKind {
     /// No replica with all committed records could lead.
     Leader,
     MinIsr,
+    /// Another process waits for the node's id.
+    Duplicate,
     /// The state of the cluster is missing or stale.
     #[serde(other)]
     Unknown,
@@ -131,6 +136,7 @@ impl Risk {
             RiskKind::Quorum => "the controller quorum would lose its majority".to_owned(),
             RiskKind::Leader => format!("{names} would have no in-sync leader"),
             RiskKind::MinIsr => format!("{names} would be below min.insync.replicas"),
+            RiskKind::Duplicate => "a duplicate would take its id".to_owned(),
         };
         let because = Vec::from_iter(because);
         let permanent = because.is_empty();
@@ -140,7 +146,8 @@ impl Risk {
             RiskKind::MinIsr if permanent => "the minimum needs every replica",
             _ => &some_names(&because),
         };
-        let text = format!("{effect} ({cause})");
+        let remedy = if kind == RiskKind::Duplicate { DUPLICATE_REMEDY } else { "" };
+        let text = format!("{effect} ({cause}){remedy}");
         let count = partitions.len();
         partitions.truncate(MAX_PARTITIONS);
         Self { kind, permanent, count, partitions, because, text }

@@ -68,6 +68,7 @@ fn controller(cluster: &Cluster, id: ControllerId, at: TopicPartition) -> Option
         shortage: engine.shortage(),
         quorum: None,
         refused_nodes: Vec::new(),
+        waiting_duplicates: Vec::new(),
         stop_leases: None,
     })
 }
