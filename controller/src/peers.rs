@@ -31,8 +31,8 @@ use crate::{handshake, raft_codec};
 const SEND_QUEUE_CAPACITY: usize = 256;
 /// How soon a broken connection is tried again.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
-/// How long the first attempt to connect may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long each round trip of the first attempt to connect may take, like a request between Kafka's voters.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The response to a ping can queue behind entries or a snapshot on a slow link. A longer timeout would
 /// delay reconnecting after a network partition.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);

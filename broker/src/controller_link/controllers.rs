@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
-use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode};
+use minikafka_model::{ClusterId, ControllerId, DirectoryId, ErrorCode};
 use minikafka_node::net::split_host_port;
 use minikafka_node::{ClusterIdentity, Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
@@ -28,17 +28,21 @@ use tonic::{Request, Response};
 use super::second_cluster::SecondCluster;
 use crate::error_code::HasErrorCode;
 use crate::grpc_limits::PEER_TIMEOUT;
+use crate::settings::BrokerSettings;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
+/// How long each round trip of the first attempt to connect may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A controller that takes longer to connect to loses its turn, while the attempt continues.
 const TURN: Duration = Duration::from_millis(500);
 /// Delay before trying the next controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// A quiet controller is pinged after this, so that a healthy connection always carries bytes.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// A connection that delivers nothing for this long is dead: a paused process leaves TCP open. The response
-/// to a ping may take longer, because it queues behind metadata on a slow link.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A connection that delivers nothing for a third of the session, within these bounds, is dead: a paused process
+/// leaves TCP open. The upper one leaves a ping two seconds for its round trip. Its response may take longer if it
+/// queues behind metadata on a slow link.
+const MIN_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP/2 windows wide enough for snapshots.
 const WINDOW: u32 = 8 << 20;
 /// Maximum size of a message from a controller.
@@ -100,6 +104,10 @@ pub(crate) struct Controllers {
     caller: Caller,
     faults: Arc<Faults>,
     transport: Transport,
+    idle_timeout: Duration,
+    /// The round trip of the last heartbeat or registration that the active controller has answered, or a longer
+    /// one to any controller since.
+    round_trip: Arc<Mutex<Duration>>,
     current: Mutex<Current>,
     pub(super) second_cluster: SecondCluster,
 }
@@ -138,20 +146,21 @@ pub(crate) struct Connection {
 }
 
 impl Controllers {
-    /// `voters` comes from `controller.quorum.voters` or `controller.quorum.bootstrap.servers` and must not
-    /// be empty.
+    /// The settings must name a controller, in `controller.quorum.voters` or
+    /// `controller.quorum.bootstrap.servers`.
     pub(crate) fn new(
-        voters: Vec<Voter>,
+        settings: &BrokerSettings,
         cluster: &ClusterId,
-        broker: BrokerId,
         directory: DirectoryId,
         faults: Arc<Faults>,
         transport: Transport,
         second_cluster: SecondCluster,
     ) -> Controllers {
+        let voters: Vec<Voter> =
+            settings.controllers.iter().map(|it| Voter { id: it.id, address: it.address.clone() }).collect();
         let caller = Caller {
             cluster_id: cluster.0.clone(),
-            node_id: broker.0,
+            node_id: settings.id.0,
             directory_id: directory.0.to_bytes().to_vec().into(),
             protocol_level: PROTOCOL_LEVEL,
             max_feature_level: MAX_LEVEL.into(),
@@ -169,6 +178,8 @@ impl Controllers {
             caller,
             faults,
             transport,
+            idle_timeout: (settings.session_timeout / 3).clamp(MIN_IDLE_TIMEOUT, MAX_IDLE_TIMEOUT),
+            round_trip: Arc::default(),
             current,
             second_cluster,
         }
@@ -222,9 +233,23 @@ impl Controllers {
     }
 
     fn dial(&self, voter: &Voter) -> Dial {
-        let task = tokio::spawn(connect(self.target(voter), voter.clone()));
+        let started = Instant::now();
+        let connecting = connect(self.target(voter), voter.clone(), self.idle_timeout);
+        let round_trip = Arc::clone(&self.round_trip);
+        let task = tokio::spawn(async move {
+            let connection = connecting.await?;
+            // A connection takes at least two round trips: TCP's, and the check of the peer's identity.
+            let mut longest = round_trip.lock();
+            *longest = longest.max(started.elapsed() / 2);
+            Ok(connection)
+        });
         let result = task.map(|joined| joined.map_err(|error| error.to_string())?);
-        Dial { started: Instant::now(), result: result.boxed().shared() }
+        Dial { started, result: result.boxed().shared() }
+    }
+
+    /// How long a round trip to a controller has lately taken.
+    pub(super) fn round_trip(&self) -> Duration {
+        *self.round_trip.lock()
     }
 
     /// What is wrong with the address of a controller, if anything.
@@ -301,7 +326,7 @@ impl Controllers {
     pub(super) async fn probe(&self, voter: &Voter, request: ConfirmMetadataRequest) -> Option<Status> {
         let peer = voter.id.map_or(-1, |id| id.0);
         self.faults.pass(FaultKind::Heartbeats, peer, Direction::Out).await.ok()?;
-        let mut client = connect(self.target(voter), voter.clone()).await.ok()?.client;
+        let mut client = connect(self.target(voter), voter.clone(), self.idle_timeout).await.ok()?.client;
         let status = client.confirm_metadata(request).await.ok()?.into_inner().status?;
         self.faults.pass(FaultKind::Heartbeats, peer, Direction::In).await.ok()?;
         let mut current = self.current.lock();
@@ -344,6 +369,7 @@ impl Controllers {
     {
         let connection = self.connect().await?;
         let peer = connection.voter.id.map_or(-1, |id| id.0);
+        let sent = Instant::now();
         let blocked = |_| "dropped by an injected fault".to_owned();
         if let Some(kind) = kind {
             self.faults.pass(kind, peer, Direction::Out).await.map_err(blocked)?;
@@ -371,6 +397,9 @@ impl Controllers {
             }
             _ => {
                 self.current.lock().dials.clear();
+                if kind == Some(FaultKind::Heartbeats) {
+                    *self.round_trip.lock() = sent.elapsed();
+                }
                 Ok(response)
             }
         }
@@ -423,7 +452,7 @@ impl Current {
     }
 }
 
-async fn connect(target: Target, mut voter: Voter) -> Result<Connection, String> {
+async fn connect(target: Target, mut voter: Voter, idle_timeout: Duration) -> Result<Connection, String> {
     let configure = |endpoint: Endpoint| {
         endpoint
             .http2_keep_alive_interval(PING_INTERVAL)
@@ -433,7 +462,7 @@ async fn connect(target: Target, mut voter: Voter) -> Result<Connection, String>
             .initial_connection_window_size(WINDOW)
     };
     let received = Arc::new(Count::default());
-    let watch = |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).reads_only().counting(Arc::clone(&received));
+    let watch = |stream| IdleTimeout::new(stream, idle_timeout).reads_only().counting(Arc::clone(&received));
     let reached = target.channel(configure, watch).await.map_err(|it| it.to_string())?;
     if let Some(Node::Controller(id)) = reached.node {
         voter.id = id.parse().ok().map(ControllerId);

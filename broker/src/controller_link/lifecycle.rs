@@ -238,7 +238,9 @@ impl LifecycleManager {
     }
 
     async fn register(self: Rc<Self>, attempt: u64) {
-        let within = self.heartbeat_interval.max(Duration::from_secs(1));
+        // The response waits for a commit, so it gets half a session, like a heartbeat. Attempts overlap meanwhile.
+        let interval = self.heartbeat_interval;
+        let within = (self.session_timeout / 2).clamp(interval, 3 * interval).max(Duration::from_secs(1));
         let it = &self.registration;
         let request = RegisterBrokerRequest {
             caller: self.controllers.caller(),

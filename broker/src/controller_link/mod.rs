@@ -14,7 +14,7 @@ mod reachability;
 mod replica_updater;
 mod second_cluster;
 
-pub(crate) use controllers::{Controllers, Voter};
+pub(crate) use controllers::Controllers;
 pub(crate) use forwarder::{ForwardError, Forwarded, Forwarder};
 pub(crate) use initial_topics::initial_topics;
 pub(crate) use lifecycle::{LifecycleEnd, Registration};

@@ -16,6 +16,9 @@ use crate::metadata_cache::MetadataCache;
 const ROUNDS_PER_SESSION: u32 = 6;
 const MIN_ROUND: Duration = Duration::from_millis(250);
 const MAX_ROUND: Duration = Duration::from_millis(1500);
+/// A probe takes up to four round trips: TCP, TLS, the check of the peer's identity, and the request. Over a slow
+/// link it gets the time for five, or every new active controller would be reported and replaced in its turn.
+const ROUND_TRIPS_PER_PROBE: u32 = 5;
 
 /// `is_waiting` holds from a registration or heartbeat until the next response.
 pub(super) async fn report_unreachable(
@@ -38,7 +41,7 @@ async fn probe_voters(controllers: &Controllers, metadata: &MetadataCache, round
     let mut voters = controllers.voters().to_vec();
     let mut unreachable = None;
     loop {
-        let deadline = Instant::now() + round;
+        let deadline = Instant::now() + round.max(ROUND_TRIPS_PER_PROBE * controllers.round_trip());
         let request = ConfirmMetadataRequest {
             caller: controllers.caller(),
             offset: metadata.client_image().offset().map_or(-1, |it| it.0),

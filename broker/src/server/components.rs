@@ -9,7 +9,7 @@ use minikafka_node::{Clock, Faults, IoMonitor, NodeSecurity, Shutdown};
 use minikafka_security::tls::ListenerTls;
 use tokio::sync::watch;
 
-use crate::controller_link::{Controllers, Forwarder, ProducerIds, SecondCluster, Voter};
+use crate::controller_link::{Controllers, Forwarder, ProducerIds, SecondCluster};
 use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::{Diagnostics, DiskMonitor};
 use crate::disk_watchdog::DiskWatchdog;
@@ -194,12 +194,9 @@ impl Components {
 
     pub(super) fn controllers(&self) -> Controllers {
         let identity = self.logs.identity();
-        let voters =
-            self.settings.controllers.iter().map(|it| Voter { id: it.id, address: it.address.clone() });
         Controllers::new(
-            voters.collect(),
+            &self.settings,
             &identity.cluster,
-            self.id,
             identity.directory,
             Arc::clone(&self.faults),
             self.security.controllers.clone(),
