@@ -20,6 +20,7 @@
 #   MINIKAFKA_PREFIX         prefix of the container names. A second cluster needs its own prefix, ports and
 #                            project (COMPOSE_PROJECT_NAME or -p), or it replaces the first
 #   MINIKAFKA_SESSION_MS, MINIKAFKA_HEARTBEAT_MS, MINIKAFKA_LAG_MS, MINIKAFKA_REBALANCE_SECONDS    timers
+#   MINIKAFKA_QUORUM_FETCH_MS, MINIKAFKA_QUORUM_ELECTION_MS                                        timers of the controllers
 #   MINIKAFKA_FAULTS         false disables /v1/faults on each node's loopback, and the UI's disk and link faults
 #   MINIKAFKA_UI_PORT        the port of the web UI (9442), which is always published on 127.0.0.1
 #   MINIKAFKA_PROFILE        dev builds an unoptimised image, minikafka:latestdev: sooner done, slower to run
@@ -67,6 +68,8 @@ x-cluster: &cluster
   # Kafka's defaults. The exercises shorten them with --fast (docs/guide/lesson.en.md).
   KAFKA_BROKER_SESSION_TIMEOUT_MS: ${MINIKAFKA_SESSION_MS:-9000}
   KAFKA_BROKER_HEARTBEAT_INTERVAL_MS: ${MINIKAFKA_HEARTBEAT_MS:-2000}
+  KAFKA_CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: ${MINIKAFKA_QUORUM_FETCH_MS:-2000}
+  KAFKA_CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS: ${MINIKAFKA_QUORUM_ELECTION_MS:-1000}
   KAFKA_REPLICA_LAG_TIME_MAX_MS: ${MINIKAFKA_LAG_MS:-30000}
   KAFKA_LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: ${MINIKAFKA_REBALANCE_SECONDS:-300}
   # Bootstrap servers for commands such as `docker compose exec kafka1 minikafka topic describe`.

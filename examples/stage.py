@@ -30,6 +30,7 @@ class Stage:
         self.environment = {**os.environ, "COMPOSE_FILE": FILES[self.asked.layout]}
         if self.asked.fast:
             self.environment.update({name: str(value // FACTOR) for name, value in TIMERS.items()})
+            self.environment.update(MINIKAFKA_QUORUM_FETCH_MS="500", MINIKAFKA_QUORUM_ELECTION_MS="500")
         self.session = 9 / self.factor
         ports = [os.environ.get(f"KAFKA{n}_PORT", str(9090 + 2 * n)) for n in (1, 2, 3)]
         self.brokers = {n: f"127.0.0.1:{port}" for n, port in enumerate(ports, 1)}

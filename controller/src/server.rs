@@ -98,6 +98,8 @@ pub struct Controller {
     /// Stops the HTTP thread, which outlives the other two.
     stop_http: Shutdown,
     hand_over_timeout: Duration,
+    /// How long a hand-over waits for another voter to connect, if none is connected.
+    reconnect_timeout: Duration,
     panics: PanicScope,
     /// The lock of the metadata directory. `None` if the process holds it for a broker already.
     _lock: Option<DirLock>,
@@ -168,6 +170,7 @@ impl Controller {
             stop_network,
             stop_http,
             hand_over_timeout: settings.timers.transfer + HAND_OVER_MARGIN,
+            reconnect_timeout: settings.timers.patience.min / 2,
             panics,
             _lock: lock,
         })
@@ -258,9 +261,20 @@ impl Controller {
                 }
             }
         };
-        let reason = match tokio::time::timeout(self.hand_over_timeout, stepped_down).await {
-            Ok(()) => "transferred leadership",
-            Err(_) => "leadership transfer timed out",
+        // When all controllers are stopped together, no successor is left to wait for.
+        let left_alone = async {
+            let addresses = &self.shared.addresses;
+            loop {
+                tokio::time::sleep(self.reconnect_timeout).await;
+                if addresses.voters().into_keys().all(|id| addresses.handshake(id).is_none()) {
+                    return;
+                }
+            }
+        };
+        let reason = tokio::select! {
+            () = stepped_down => "transferred leadership",
+            () = left_alone => "no other voter is connected",
+            () = tokio::time::sleep(self.hand_over_timeout) => "leadership transfer timed out",
         };
 
         self.shared.emit(ControllerEvent::Quorum(QuorumEvent {

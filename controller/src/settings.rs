@@ -22,6 +22,10 @@ const RESERVE_BYTES: u64 = 256 << 10;
 /// The default of `socket.request.max.bytes`.
 const DEFAULT_REQUEST_BYTES: usize = 100 << 20;
 
+/// The least time for which a leader waits for a majority. It counts from when a request was sent, so it has to
+/// cover a round trip and the syncs on both sides, however short the fetch timeout is.
+const MIN_CHECK_QUORUM: Duration = Duration::from_secs(1);
+
 /// Everything that a controller needs to start.
 #[derive(Debug, Clone)]
 pub struct ControllerSettings {
@@ -234,7 +238,7 @@ fn timers(config: &Resolved) -> Timers {
         // How long a follower goes without its leader before it starts an election.
         timers.patience = Span { min: fetch_timeout, max: fetch_timeout * 2 };
         // As in Kafka, 1.5 times the followers' fetch timeout (KAFKA-15489).
-        timers.check_quorum = fetch_timeout * 3 / 2;
+        timers.check_quorum = (fetch_timeout * 3 / 2).max(MIN_CHECK_QUORUM);
         timers.heartbeat = timers.heartbeat.min(fetch_timeout / 4);
     }
     if let Some(election) = given(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS) {

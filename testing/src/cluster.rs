@@ -26,8 +26,9 @@ const PRINTED_EVENTS: usize = 30;
 
 /// Short timers for tests, and topic defaults that tolerate the loss of one node in three.
 const TEST_DEFAULTS: &str = "broker.heartbeat.interval.ms=200\nbroker.session.timeout.ms=1500\n\
-    replica.lag.time.max.ms=2000\n\
-                    replica.fetch.backoff.ms=100\nrequest.timeout.ms=5000\n";
+    controller.quorum.fetch.timeout.ms=500\ncontroller.quorum.election.timeout.ms=500\n\
+    controller.quorum.request.timeout.ms=1000\n\
+    replica.lag.time.max.ms=2000\nreplica.fetch.backoff.ms=100\nrequest.timeout.ms=5000\n";
 
 /// Why a cluster did not start.
 #[derive(Debug, thiserror::Error)]

@@ -13,9 +13,11 @@ BINARY = pathlib.Path(os.environ.get("MINIKAFKA_BIN", ROOT / "target" / "release
 sys.path.insert(0, str(ROOT / "tests" / "oracle" / "probe"))
 import probe  # noqa: E402  (raw Kafka requests: probe.Conn)
 
+# The quorum's timers under `up --fast`, which replace a silent active controller within a second.
+FAST_QUORUM = {"controller.quorum.fetch.timeout.ms": 500, "controller.quorum.election.timeout.ms": 500, "controller.quorum.request.timeout.ms": 1000}
 # Short timers, for a test that waits until a broker is fenced or lags out of an ISR. The default is Kafka's.
 LAB = {"broker.session.timeout.ms": 3000, "broker.heartbeat.interval.ms": 300, "replica.lag.time.max.ms": 4000,
-       "replica.high.watermark.checkpoint.interval.ms": 1000}
+       "replica.high.watermark.checkpoint.interval.ms": 1000, **FAST_QUORUM}
 
 # The probe stamps records with a fixed date in the past. The first retention check, 30 s after a start, would delete them.
 NO_RETENTION = {"log.initial.task.delay.ms": 86_400_000}

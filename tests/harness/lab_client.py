@@ -5,12 +5,13 @@ import json
 from urllib.parse import urlsplit
 
 import barrier
-from cluster import eventually
+from cluster import FAST_QUORUM, eventually
 
 TIMERS = {
     "broker.session.timeout.ms": 2000,
     "broker.heartbeat.interval.ms": 300,
     "replica.lag.time.max.ms": 3000,
+    **FAST_QUORUM,
 }
 
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use minikafka_client::Client;
-use minikafka_cluster::{Launch, LaunchedCluster, Shape};
+use minikafka_cluster::{FAST_QUORUM_TIMERS, Launch, LaunchedCluster, Shape};
 use minikafka_command::{Failure, Outcome};
 use minikafka_lab_engine::Lab;
 use tempfile::TempDir;
@@ -31,7 +31,9 @@ impl TemporaryCluster {
         let directory = TempDir::with_prefix("minikafka-scenario-")
             .map_err(|error| Failure::error(format!("cannot create a temporary directory: {error}")))?;
         let program = std::env::current_exe().map_err(Failure::error)?;
-        let mut launch = Launch::new(program, shape, directory.path().join("cluster")).set(&SETTINGS);
+        let mut launch = Launch::new(program, shape, directory.path().join("cluster"))
+            .set(FAST_QUORUM_TIMERS)
+            .set(&SETTINGS);
         for (broker, rack) in [(1, "a"), (2, "b"), (3, "c")] {
             launch.node_settings.insert(broker, vec![("broker.rack".to_owned(), rack.to_owned())]);
         }

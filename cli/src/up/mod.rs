@@ -9,7 +9,8 @@ mod web;
 use std::time::Instant;
 
 use minikafka_cluster::{
-    Environment, ExternalHost, FAST_TIMERS, Launch, NodeSettings, Ports, Security, Shape, recorded_shape,
+    Environment, ExternalHost, FAST_QUORUM_TIMERS, FAST_TIMERS, Launch, NodeSettings, Ports, Security, Shape,
+    recorded_shape,
 };
 use minikafka_command::{Failure, Outcome, errln};
 
@@ -19,16 +20,27 @@ pub(crate) use detach::{detach, down};
 /// The number of brokers and of controllers if neither the flags nor the data directory give one.
 const DEFAULT_COUNT: u16 = 3;
 
+/// The settings of `--fast`. They would override the environment, so they lack the quorum's timers that it sets.
+fn fast_settings() -> Vec<(String, String)> {
+    let variables = minikafka_node::environment().filter(|(_, value)| !value.is_empty());
+    let inherited: Vec<String> =
+        variables.filter_map(|(name, _)| minikafka_node::key_of_variable(&name)).collect();
+    let gives_way = |setting: &(&str, &str)| {
+        FAST_QUORUM_TIMERS.contains(setting) && inherited.iter().any(|key| key == setting.0)
+    };
+    let settings = FAST_TIMERS.iter().filter(|setting| !gives_way(setting));
+    settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
 /// Runs a cluster until a signal stops it.
 pub(crate) fn run(args: &Up) -> Outcome {
     let started = Instant::now();
     let faults = args.lab.then(|| ("minikafka.lab.faults.enable".to_owned(), "true".to_owned()));
-    let timers =
-        FAST_TIMERS.iter().filter(|_| args.fast).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    let timers = if args.fast { fast_settings() } else { Vec::new() };
     let shape = resolved_shape(args)?;
     // The web UI reads the schemas later, when a mistake in them could no longer fail the command.
     args.schemas.codec()?;
-    let mut settings: Vec<_> = timers.chain(faults).collect();
+    let mut settings: Vec<_> = timers.into_iter().chain(faults).collect();
     let mut node_settings = NodeSettings::new();
     for (key, value) in &args.set {
         match key.split_once(':').and_then(|(id, key)| Some((id.trim().parse().ok()?, key.trim()))) {

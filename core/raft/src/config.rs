@@ -21,7 +21,10 @@ impl Span {
     }
 }
 
-/// Raft timeouts. The defaults differ from Kafka's; the `controller.quorum.*` keys override them.
+/// Raft timeouts. The `controller.quorum.*` keys override the defaults.
+///
+/// Those that detect silence are Kafka's, so a leader survives a round trip of 1.8 s. A stop or a crash closes
+/// connections, and is followed only by the backoff, which is shorter than Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
     /// The longest interval between the leader's messages to each follower.
@@ -42,6 +45,17 @@ pub struct Timers {
 }
 
 impl Timers {
+    /// The timers of test clusters, which replace a silent leader within a second. No leader survives a round
+    /// trip of that length.
+    pub const SHORT: Timers = Timers {
+        heartbeat: Duration::from_millis(100),
+        patience: Span::millis(500, 1000),
+        retry: Span::millis(500, 1000),
+        hurry: Span::millis(50, 150),
+        check_quorum: Duration::from_millis(1000),
+        transfer: Duration::from_millis(1000),
+    };
+
     pub(crate) fn election_timeout(&self) -> Span {
         self.patience
     }
@@ -55,11 +69,11 @@ impl Default for Timers {
     fn default() -> Timers {
         Timers {
             heartbeat: Duration::from_millis(100),
-            patience: Span::millis(500, 1000),
-            retry: Span::millis(500, 1000),
+            patience: Span::millis(2000, 4000),
+            retry: Span::millis(1000, 2000),
             hurry: Span::millis(50, 150),
-            check_quorum: Duration::from_millis(1000),
-            transfer: Duration::from_millis(1000),
+            check_quorum: Duration::from_millis(3000),
+            transfer: Duration::from_millis(2000),
         }
     }
 }

@@ -433,13 +433,13 @@ def leader_and_followers(c):
     "controller.quorum.request.timeout.ms",
 )
 def test_quorum_timers():
-    config = {"controller.quorum.fetch.timeout.ms": HOUR, "controller.quorum.request.timeout.ms": 1400}
+    config = {"controller.quorum.fetch.timeout.ms": HOUR, "controller.quorum.request.timeout.ms": 2500}
     with small_cluster(config, controllers=3) as c:
         c.brokers[1].stop()
         leader, followers = leader_and_followers(c)
         leader.pause()
-        let_time_pass(followers[0], 1.3)
-        assert followers[0].get("/v1/state")["raft"]["leader"] == leader.id, "by default it waits at most 1 s"
+        let_time_pass(followers[0], 4.3)
+        assert followers[0].get("/v1/state")["raft"]["leader"] == leader.id, "by default it waits at most 4 s"
         leader.go_on()
 
         for follower in followers:
@@ -452,10 +452,10 @@ def test_quorum_timers():
             )
             for text in ("is transferring leadership", "did not take over in time")
         )
-        assert (abandoned - started).total_seconds() > 1.1, "the default is 1 s"
+        assert (abandoned - started).total_seconds() > 2.2, "the default is 2 s"
 
         launch(leader, {"controller.quorum.election.timeout.ms": 5})
-        wait("45 elections, over 20 s by default", lambda: len(event_times(leader, "pre-vote-started")) >= 45)
+        wait("45 elections, over 45 s by default", lambda: len(event_times(leader, "pre-vote-started")) >= 45)
         launch(leader, {"controller.quorum.election.backoff.max.ms": 2**31 - 1})
         let_time_pass(leader, 0.5)
         assert event_times(leader, "pre-vote-started") == [], "by default it starts within 150 ms"

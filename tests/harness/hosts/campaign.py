@@ -33,6 +33,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster import FAST_QUORUM
 from disk_faults import injected_calls
 from name_server import NO_SUCH_NAME, SERVER_FAILURE
 
@@ -47,6 +48,7 @@ NODE_TIMERS: dict[str, object] = {
     "broker.heartbeat.interval.ms": 300,
     "replica.lag.time.max.ms": 2000,
     "leader.imbalance.check.interval.seconds": 5,
+    **FAST_QUORUM,
 }
 CLIENT_SETTINGS = {
     "socket.timeout.ms": 3000,

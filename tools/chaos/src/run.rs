@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime};
 
 use futures::future::try_join_all;
 use minikafka_cluster::{
-    Cluster, Error as ClusterError, Launch, LaunchedCluster, Security, Shape, StopSignals,
+    Cluster, Error as ClusterError, FAST_QUORUM_TIMERS, Launch, LaunchedCluster, Security, Shape, StopSignals,
 };
 use minikafka_model::config::keys::topic::MINIKAFKA_REPLICA_STRAGGLER_MS;
 use minikafka_model::{BrokerId, Offset};
@@ -139,7 +139,7 @@ fn launch(options: &Options) -> Launch {
     if options.seed.is_multiple_of(2) && !chooses_window {
         launch = launch.set(&[("minikafka.replica.fetch.max.in.flight", "8")]);
     }
-    launch.set(NODE_SETTINGS).set(&durability).set(&options.settings)
+    launch.set(FAST_QUORUM_TIMERS).set(NODE_SETTINGS).set(&durability).set(&options.settings)
 }
 
 /// Runs the faults and the workload until the cluster has converged, a node exits or the user aborts.

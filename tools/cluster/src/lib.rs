@@ -42,5 +42,5 @@ pub use ports::PortRange;
 pub use process::Exit;
 pub use rustix::process::Signal;
 pub use signals::StopSignals;
-pub use timers::FAST_TIMERS;
+pub use timers::{FAST_QUORUM_TIMERS, FAST_TIMERS};
 pub use token_endpoint::TokenEndpoint;

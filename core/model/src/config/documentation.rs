@@ -54,13 +54,13 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
       disconnects. If unset, it is shorter than Kafka's."),
     ("controller.quorum.election.timeout.ms",
      "A candidate waits for votes between this long and twice as long before it retries, and up to four times \
-      longer after several failed elections. If unset, it is shorter than Kafka's."),
+      longer after several failed elections."),
     ("controller.quorum.fetch.timeout.ms",
-     "A voter waits for a silent leader between this long and twice as long before it starts an election. If \
-      unset, it is shorter than Kafka's."),
+     "A voter waits for a silent leader between this long and twice as long before it starts an election. A \
+      leader without a majority steps down after 1.5 times as long, and at least 1 s."),
     ("controller.quorum.request.timeout.ms",
      "How long the quorum leader waits for a leadership transfer. Unlike in Kafka, it limits no other \
-      request. If unset, it is 1000."),
+      request."),
     ("controller.quorum.voters",
      "The controllers of a new or static quorum, id@host:port each; the same on every node."),
     ("controller.quota.window.num", "A client may use this many windows of its controller_mutation_rate at once."),

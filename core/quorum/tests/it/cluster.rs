@@ -82,7 +82,7 @@ impl Cluster {
             directory: "/data".into(),
             shared_with_broker: false,
             reserve_bytes: 0,
-            timers: Timers::default(),
+            timers: Timers::SHORT,
             limits: Limits::default(),
             snapshot_bytes,
             snapshot_interval: Duration::ZERO,

@@ -183,7 +183,7 @@ impl World {
             id,
             directory: node.directory,
             voters,
-            timers: Timers::default(),
+            timers: Timers::SHORT,
             limits: Limits {
                 append_bytes: 200,
                 in_flight: 4,
