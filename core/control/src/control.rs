@@ -130,6 +130,13 @@ impl Control {
         }
     }
 
+    /// Keeps a pause of this controller, which has just ended, from counting as the silence of the brokers.
+    pub fn excuse_pause(&mut self, now: Mono, pause: Duration) {
+        if let Some(active) = &mut self.active {
+            active.sessions.excuse_pause(now, pause);
+        }
+    }
+
     /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is
     /// not connected. Every other voter must have been named before [`Control::activate`].
     pub fn set_voter_level(&mut self, voter: ControllerId, max_level: Option<u16>) {

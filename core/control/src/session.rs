@@ -39,6 +39,8 @@ pub(crate) struct Session {
     pub(crate) epoch: BrokerEpoch,
     /// The time of the last heartbeat.
     pub(crate) contact: Mono,
+    /// Whether a pause of the controller has started it again since that heartbeat.
+    was_renewed: bool,
     /// The highest metadata offset that the broker has reported as applied.
     pub(crate) metadata_offset: Option<MetadataOffset>,
     /// The offset of the entry that started its controlled shutdown.
@@ -58,6 +60,7 @@ impl Session {
         Session {
             epoch,
             contact,
+            was_renewed: false,
             metadata_offset: None,
             shutdown_offset: None,
             crashed: false,
@@ -142,6 +145,7 @@ impl Sessions {
             "an earlier incarnation never renews the session of a later one"
         );
         session.contact = session.contact.max(at);
+        session.was_renewed = false;
         session
     }
 
@@ -150,6 +154,16 @@ impl Sessions {
     pub(crate) fn touch(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) {
         if self.get(broker, epoch).is_some() {
             self.contact(broker, epoch, at);
+        }
+    }
+
+    /// Makes up for a pause of the controller, which has just ended. A session starts again, but only once between
+    /// two heartbeats. After that it is extended by the length of each pause. Otherwise a controller that is
+    /// paused every few seconds would never fence a dead broker.
+    pub(crate) fn excuse_pause(&mut self, now: Mono, pause: Duration) {
+        for session in self.by_broker.values_mut() {
+            session.contact = if session.was_renewed { session.contact.after(pause).min(now) } else { now };
+            session.was_renewed = true;
         }
     }
 

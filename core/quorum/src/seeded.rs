@@ -13,6 +13,8 @@ pub enum SeededBug {
     FoundingsNotCompared,
     /// A controller fences the brokers whose heartbeats it has missed during its own pause.
     OwnPauseCountsAsSilence,
+    /// Each pause of a controller gives a dead broker a whole new session.
+    EveryPauseRenewsSessions,
     /// A controller whose disk hangs keeps telling brokers that their metadata is current.
     StalledControllerKeepsBrokers,
 }

@@ -55,7 +55,8 @@ impl<R> Engine<R> {
 
     /// A controller that was paused could receive no heartbeat, so it starts all sessions again, as a newly
     /// active one does. Otherwise the brokers of a paused virtual machine would all be fenced when it
-    /// resumes. The pause may begin anywhere between two polls, also in a sync.
+    /// resumes. The pause may begin anywhere between two polls, also in a sync. The session of a broker that has
+    /// been silent since an earlier pause is only extended.
     pub(super) fn renew_sessions_after_pause(&mut self, now: Mono) {
         let late = now.since(self.poll_due);
         let was_paused = late >= self.control().config().session_timeout / 2;
@@ -71,10 +72,7 @@ impl<R> Engine<R> {
         );
         self.report(QuorumEvent::PAUSED, text);
 
-        let brokers: Vec<_> =
-            self.image().brokers().values().map(|broker| (broker.id, broker.epoch)).collect();
-        for (broker, epoch) in brokers {
-            self.broker_contact(now, broker, epoch);
-        }
+        seeded_bug!(self.directory.bug, EveryPauseRenewsSessions => let late = now.since(Mono::default()));
+        self.queue.control.excuse_pause(now, late);
     }
 }
