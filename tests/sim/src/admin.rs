@@ -87,6 +87,12 @@ pub(crate) fn create_assigned_topic(
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
 }
 
+/// Creates [`EVENTS`] in a run that has started without it.
+pub(crate) fn create_second_topic(brokers: Vec<BrokerId>) -> Command {
+    let configs = [("min.insync.replicas", "2"), ("retention.ms", "-1"), ("internal.segment.bytes", "1024")];
+    create_assigned_topic(EVENTS, brokers, &configs.into())
+}
+
 pub(crate) fn add_partition(topic: &str, existing: usize) -> Command {
     let more = NewPartitions { topic: topic.to_owned(), count: existing as i32 + 1, assignments: None };
     Command::CreatePartitions(CreatePartitions { topics: vec![more], validate_only: false })

@@ -29,6 +29,8 @@ pub(crate) enum Timer {
     Tick,
     /// A controller's fsync completes.
     Sync,
+    /// One that has kept it from all other work completes.
+    SlowSync,
     Feed,
     Coordinator,
     TransactionCoordinator,
@@ -127,6 +129,8 @@ pub(crate) struct Context {
     pub(crate) workload: Workload,
     pub(crate) bug: Option<Bug>,
     pub(crate) clock: Cell<Mono>,
+    /// How long each sync of a controller takes. With zero, it takes a few milliseconds.
+    pub(crate) controller_sync_time: Cell<Duration>,
     pub(crate) outputs: RefCell<Vec<Output>>,
     pub(crate) observations: RefCell<Vec<Observation>>,
     pub(crate) transactions: RefCell<TransactionHistory>,
@@ -148,6 +152,7 @@ impl Context {
             workload,
             bug,
             clock: Cell::default(),
+            controller_sync_time: Cell::default(),
             outputs: RefCell::default(),
             observations: RefCell::default(),
             transactions: RefCell::default(),

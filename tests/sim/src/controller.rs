@@ -17,9 +17,8 @@ use crate::context::{Context, Input, Observation, Timer, Timers};
 use crate::coverage::Event;
 use crate::feed::Subscription;
 use crate::message::{Message, Node};
-use crate::setup::{DATA_DIR, NODE_CONFIG, SESSION, cluster_id, ms};
-
-const COMMAND_TIMEOUT: Duration = ms(500);
+use crate::setup::{DATA_DIR, NODE_CONFIG, cluster_id, ms};
+use crate::timeouts::Timeouts;
 
 /// More metadata than a run writes.
 pub(crate) const NO_SNAPSHOTS: u64 = 1 << 20;
@@ -34,6 +33,8 @@ pub(crate) struct Controller {
     pub(crate) exited: bool,
     /// While its disk hangs: the engine's last pulse.
     pub(crate) hung_at: Option<Pulse>,
+    /// While the engine waits for a slow sync: the inputs that have arrived.
+    held_by_sync: Option<Vec<Input>>,
     subscriptions: Vec<Subscription>,
     timers: Timers,
 }
@@ -70,19 +71,20 @@ impl Controller {
         disk: &SimDisk,
         snapshot_bytes: u64,
     ) -> Result<Controller, QuorumError> {
+        let timeouts = Timeouts::of(cx);
         let config = EngineConfig {
             id,
             cluster_id: Some(cluster_id().0),
             voters,
             directory: DATA_DIR.into(),
             shared_with_broker: false,
-            timers: minikafka_raft::Timers::default(),
+            timers: timeouts.quorum,
             limits: Limits { snapshot_chunk_bytes: 400, ..Limits::default() },
             snapshot_bytes,
             snapshot_interval: Duration::ZERO,
             reserve_bytes: 32 << 10,
             control: ControlConfig {
-                session_timeout: SESSION,
+                session_timeout: timeouts.lifecycle.session_timeout,
                 elr_of_new_cluster: u16::from(cx.setup.elr),
                 rebalance_interval: ms(2500),
                 unclean_interval: ms(1000),
@@ -98,6 +100,7 @@ impl Controller {
             engine,
             exited: false,
             hung_at: None,
+            held_by_sync: None,
             subscriptions: Vec::new(),
             timers: Timers::default(),
         })
@@ -123,8 +126,20 @@ impl Controller {
 
     pub(crate) fn step(&mut self, input: Input) {
         self.hung_at = None;
-        let result = self.handle(input);
-        let cx = &self.cx;
+        let term = self.engine.raft().term();
+        let result = match (&mut self.held_by_sync, input) {
+            (None, input) => self.handle(input),
+            (Some(_), Input::Timer(Timer::SlowSync)) => self.finish_slow_sync(),
+            (Some(held), input) => return held.push(input),
+        };
+
+        // Nothing is sent in a new term until the vote file is synced.
+        let has_slow_disk = !self.cx.controller_sync_time.get().is_zero();
+        if has_slow_disk && result.is_ok() && !self.exited && self.engine.raft().term() != term {
+            return self.begin_slow_sync();
+        }
+
+        let cx = &Rc::clone(&self.cx);
         for output in self.engine.take_outputs() {
             match output {
                 Output::Send { to, message } => {
@@ -157,11 +172,32 @@ impl Controller {
             Err(error) => return cx.exit(error),
             Ok(()) => {}
         }
-        if self.engine.needs_sync() {
+        if self.engine.needs_sync() && has_slow_disk {
+            self.begin_slow_sync();
+        } else if self.engine.needs_sync() {
             self.timers.set(cx, cx.now().after(cx.millis(0..6)), Timer::Sync);
         }
         self.timers.set(cx, self.engine.next_wake().max(Mono(cx.now().0 + 100)), Timer::Tick);
         self.subscriptions.iter_mut().for_each(|it| it.publish(cx, &self.engine));
+    }
+
+    /// The Raft thread syncs by itself, and handles nothing meanwhile.
+    fn begin_slow_sync(&mut self) {
+        self.held_by_sync = Some(Vec::new());
+        self.cx.after(self.cx.controller_sync_time.get(), Timer::SlowSync);
+    }
+
+    /// Like the Raft thread, it reads all waiting messages before it runs its timers.
+    fn finish_slow_sync(&mut self) -> Result<(), QuorumError> {
+        self.engine.sync(self.cx.clocks())?;
+        for input in self.held_by_sync.take().unwrap_or_default() {
+            match input {
+                Input::Message(from, message) => self.receive(from, message)?,
+                Input::Timer(timer) => self.timers.fired(&self.cx, timer),
+                Input::Terminate => return self.handle(input),
+            }
+        }
+        self.handle(Input::Timer(Timer::Tick))
     }
 
     fn handle(&mut self, input: Input) -> Result<(), QuorumError> {
@@ -197,6 +233,7 @@ impl Controller {
             let level = if now < self.cx.workload.upgraded_at { 0 } else { minikafka_metadata::MAX_LEVEL };
             self.engine.set_voter_level(peer, is_connected.then_some(level));
         }
+        let deadline = now.after(Timeouts::of(&self.cx).command);
         let input = match (from, message) {
             (Node::Controller(from), Message::Raft(founding, message)) => {
                 quorum::Input::Message { from, founding, message }
@@ -217,11 +254,10 @@ impl Controller {
                 if let Command::Heartbeat(heartbeat) = &*command {
                     self.engine.broker_contact(now, heartbeat.from.broker, heartbeat.from.epoch);
                 }
-                let deadline = now.after(COMMAND_TIMEOUT);
                 quorum::Input::Command(Request { command: *command, deadline, reply: (from, call) })
             }
             (_, Message::ChangeVoters(change)) => {
-                quorum::Input::ChangeVoters { change, deadline: now.after(COMMAND_TIMEOUT), reply: (from, 0) }
+                quorum::Input::ChangeVoters { change, deadline, reply: (from, 0) }
             }
             (_, Message::FollowMetadata { stream, founding, applied }) => {
                 match self.check_caller(founding) {

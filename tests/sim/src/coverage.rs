@@ -153,6 +153,7 @@ kinds! {
         PartitionReleased,
         LossExcused,
         SessionsRenewed,
+        SlowQuorumFencedBroker,
         StalledControllerLeft,
         RetentionInMidSync,
         TruncationInMidSync,

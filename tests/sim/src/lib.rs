@@ -3,7 +3,8 @@
 //! Controllers run `minikafka-quorum`, and brokers run `minikafka-log-manager` and `minikafka-replication`.
 //! The simulator replaces only threads, sockets, disks and clocks. Clients write and read while faults are
 //! injected, invariants are checked after every step, and at the end the cluster must recover completely.
-//! Some seeds add a second run, which checks that clients advance when little or nothing is wrong.
+//! Some seeds add a second run, which checks that clients advance when little or nothing is wrong, or
+//! that a slow quorum still does its work.
 //!
 //! A run depends only on its [`Setup`]. `minikafka-sim --seed N` repeats one. What a seed does changes
 //! with the code, so a regression test is a [`schedule`] instead.
@@ -43,9 +44,12 @@ mod replaced;
 mod safe_to_stop;
 pub mod schedule;
 mod setup;
+mod slow_quorum;
+mod timeouts;
 mod world;
 
 pub use coverage::{Counts, Coverage, Event, Fault};
+pub use faults::Slowness;
 pub use parallel::simulate_all;
 pub use setup::{Bug, Power, Runs, Setup};
 pub use world::{Outcome, World};

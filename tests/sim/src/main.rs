@@ -7,6 +7,7 @@
 //! - `--in-flight N` fixes the fetches in flight. Otherwise each replication stream keeps one, two or eight.
 //! - `--straggler` sets `minikafka.replica.straggler.ms=30` for every seed.
 //! - `--progress` makes only the progress run, for every seed.
+//! - `--slow-quorum` makes only the run with a slow quorum, for every seed.
 //! - `--break-budget` cuts the power of all brokers, to show that the checker detects the loss.
 
 use std::cell::Cell;
@@ -20,6 +21,7 @@ minikafka-sim --seeds FIRST COUNT  a campaign
   --break-budget   power fails on all brokers: the checker must see the loss
   --in-flight N    every follower keeps N fetches in flight, from 1 to 64
   --progress       only the checks of progress, for every seed
+  --slow-quorum    only the run with a slow quorum, for every seed
   --straggler      every seed sets minikafka.replica.straggler.ms=30
   --trace          print the last steps of a seed that passes
   --coverage       print how often each fault and event occurred";
@@ -42,7 +44,8 @@ fn report_seed_on_panic() {
 }
 
 fn print_failure(seed: u64, violation: &str) {
-    let modes = std::env::args().filter(|it| it == "--progress" || it == "--straggler");
+    let modes =
+        std::env::args().filter(|it| it == "--progress" || it == "--slow-quorum" || it == "--straggler");
     let mode: String = modes.map(|flag| format!(" {flag}")).collect();
     let in_flight = std::env::args().skip_while(|it| it != "--in-flight").nth(1);
     let in_flight = in_flight.map(|count| format!(" --in-flight {count}")).unwrap_or_default();
@@ -85,6 +88,9 @@ fn main() -> ExitCode {
         if has("--progress") {
             setup.runs = Runs::Progress;
         }
+        if has("--slow-quorum") {
+            setup.runs = Runs::SlowQuorum;
+        }
         if has("--straggler") {
             setup.config.straggler_wait = Some(Setup::STRAGGLER_WAIT);
         }
@@ -96,7 +102,7 @@ fn main() -> ExitCode {
         let seed = outcome.seed;
         total.add(&coverage);
         steps += outcome.steps;
-        void += u64::from(outcome.void() && !has("--progress"));
+        void += u64::from(outcome.void() && !has("--progress") && !has("--slow-quorum"));
         if let Some(broken) = &outcome.broken {
             failed += 1;
             for line in &outcome.trace {

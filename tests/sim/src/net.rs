@@ -25,6 +25,8 @@ pub(crate) struct Network {
     pub(crate) loss_percent: u64,
     /// How much longer the responses to each follower take.
     pub(crate) fetch_delays: BTreeMap<Node, Duration>,
+    /// How much longer each message between two controllers takes.
+    pub(crate) quorum_delay: Duration,
     /// The two roles of each combined node, in both directions. Nothing is lost between them.
     combined: BTreeMap<Node, Node>,
     last_arrival: BTreeMap<(Node, Node), Mono>,
@@ -44,6 +46,8 @@ impl Network {
         let arrival = Mono(cx.now().0 + cx.range(50..500 + self.max_extra_delay_micros));
         let delay = self.fetch_delays.get(&to).filter(|_| matches!(message, Message::Fetched { .. }));
         let arrival = delay.map_or(arrival, |delay| arrival.after(*delay));
+        let is_within_quorum = matches!((from, to), (Node::Controller(_), Node::Controller(_)));
+        let arrival = if is_within_quorum { arrival.after(self.quorum_delay) } else { arrival };
         let is_local = self.other_role(from) == Some(to);
         let lost = !is_local && (self.cut.contains(&(from, to)) || cx.chance(self.loss_percent));
         match (message.stream(), message) {

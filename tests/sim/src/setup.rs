@@ -12,6 +12,7 @@
 //! - Four in 17: Each controller shares a process with a broker.
 //! - Four in 19: `minikafka.replica.straggler.ms=30`. Checked: no straggler leaves an ISR that is at its
 //!   minimum.
+//! - One in 13: A second run, with a slow quorum and a deployment's timers. Checked: a dead broker is fenced.
 //! - Every fifth: A group of each protocol, one that keeps migrating, and a client that commits. Checked: no
 //!   acknowledged offset goes back, no partition has two owners, and assignments end balanced.
 //! - 1000000 to 1999999: Transactional producers of both protocol versions commit, abort, abandon
@@ -31,6 +32,7 @@ use std::time::Duration;
 
 use minikafka_model::ClusterId;
 use minikafka_model::config::{Given, Resolved, Source, resolve};
+use minikafka_raft::Timers;
 use minikafka_replication::ReplicaConfig;
 
 /// `broker.session.timeout.ms`.
@@ -96,6 +98,8 @@ pub struct Setup {
     pub trace: bool,
     /// A fixed `minikafka.replica.fetch.max.in.flight`, instead of one that each stream draws.
     pub fetches_in_flight: Option<usize>,
+    /// The quorum's timers in runs that have those of a deployment. All others have [`Timers::SHORT`].
+    pub deployed_quorum_timers: Timers,
     /// The replica settings.
     pub config: ReplicaConfig,
 }
@@ -120,13 +124,18 @@ impl Setup {
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
             seed,
-            runs: if seed % 13 < 2 && seed < Setup::FIRST_RESTORE_SEED { Runs::Both } else { Runs::Faults },
+            runs: match seed % 13 {
+                0 | 1 if seed < Setup::FIRST_RESTORE_SEED => Runs::Both,
+                2 => Runs::FaultsAndSlowQuorum,
+                _ => Runs::Faults,
+            },
             stormy: Duration::from_secs(10),
             healing: Duration::from_secs(20),
             elr: seed % 2 == 1,
             power: if seed % 2 == 1 { Power::FailsInStorms } else { Power::FailsInCalm },
             trace: false,
             fetches_in_flight: None,
+            deployed_quorum_timers: Timers::default(),
             config: ReplicaConfig {
                 min_insync_replicas: MIN_INSYNC_REPLICAS,
                 lag_time_max: ms(1500),
@@ -147,6 +156,10 @@ pub enum Runs {
     Progress,
     /// One after the other.
     Both,
+    /// A dead broker must be fenced, and a topic created, while the controllers are slow.
+    SlowQuorum,
+    /// [`Runs::Faults`], and then [`Runs::SlowQuorum`].
+    FaultsAndSlowQuorum,
 }
 
 /// What runs on the cluster. The default is one topic with idle producers.
@@ -154,6 +167,8 @@ pub enum Runs {
 pub(crate) struct Workload {
     /// Whether each controller shares a process with a broker. The roles keep their own disks.
     pub(crate) is_combined: bool,
+    /// Whether failures are detected as slowly as with the default configuration.
+    pub(crate) has_deployed_timers: bool,
     /// Whether the topic `events` exists beside `archive`.
     pub(crate) has_events_topic: bool,
     /// Whether the plain producers write all the time, or only on request.
@@ -190,6 +205,7 @@ impl Workload {
         let has_operator = seed % 4 < 2 || restores;
         Workload {
             is_combined: seed % 17 < 4,
+            has_deployed_timers: false,
             has_events_topic: true,
             writes_continuously: true,
             has_transactions,

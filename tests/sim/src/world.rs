@@ -8,8 +8,8 @@ use crate::cluster::Cluster;
 use crate::context::{Checked, Context};
 use crate::coverage::{Counts, Coverage};
 use crate::faults::Injector;
-use crate::progress;
 use crate::setup::{Bug, Runs, Setup, Workload};
+use crate::{progress, slow_quorum};
 
 /// The result of a run.
 #[derive(Debug, Clone)]
@@ -71,14 +71,20 @@ impl World {
 
     /// Runs the simulation. A panic in the production code is reported as a violation.
     pub fn simulate(self) -> (Outcome, Coverage) {
-        if self.setup.runs == Runs::Progress {
-            return self.simulate_progress();
-        }
+        let second_run: Option<fn(World) -> (Outcome, Coverage)> = match self.setup.runs {
+            Runs::Progress => return self.simulate_progress(),
+            Runs::SlowQuorum => return self.simulate_slow_quorum(),
+            Runs::Faults => None,
+            Runs::Both => Some(World::simulate_progress),
+            Runs::FaultsAndSlowQuorum => Some(World::simulate_slow_quorum),
+        };
         let cx = Rc::new(Context::new(&self.setup, Workload::of_seed(self.setup.seed), self.bug));
         let brokers = cx.pick(&[3, 4]);
         let (mut outcome, mut coverage) = self.run_cluster(&cx, brokers, Injector::run);
-        if outcome.broken.is_none() && self.setup.runs == Runs::Both {
-            let (second, events) = self.simulate_progress();
+        if outcome.broken.is_none()
+            && let Some(second_run) = second_run
+        {
+            let (second, events) = second_run(self);
             coverage.add(&events);
             outcome.broken = second.broken;
             outcome.hash ^= second.hash;
@@ -99,6 +105,13 @@ impl World {
         };
         let cx = Rc::new(Context::new(&self.setup, workload, self.bug));
         self.run_cluster(&cx, progress::BROKERS, progress::run)
+    }
+
+    fn simulate_slow_quorum(self) -> (Outcome, Coverage) {
+        // The run lasts long in simulated time, so its producers write only at the end.
+        let workload = Workload { has_deployed_timers: true, ..Workload::default() };
+        let cx = Rc::new(Context::new(&self.setup, workload, self.bug));
+        self.run_cluster(&cx, cx.pick(&[3, 4]), slow_quorum::run)
     }
 
     fn run_cluster(

@@ -21,10 +21,9 @@ use super::Broker;
 use crate::context::{Context, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{FeedItem, Message, Node};
-use crate::setup::{SESSION, ms};
+use crate::setup::ms;
+use crate::timeouts::Timeouts;
 
-const CALL_TIMEOUT: Duration = ms(400);
-const FEED_TIMEOUT: Duration = ms(1200);
 const RETRY_BACKOFF: Duration = ms(80);
 
 enum Call {
@@ -58,7 +57,7 @@ impl Link {
             incarnation: IncarnationId(Uuid(cx.random())),
             epoch: None,
             voters: cx.shuffled(voters),
-            foreign: ForeignControllers::new(SESSION),
+            foreign: ForeignControllers::new(Timeouts::of(cx).lifecycle.session_timeout),
             calls: BTreeMap::new(),
             feed: None,
             feed_deadline: cx.now(),
@@ -88,7 +87,7 @@ impl Broker {
                 }
             }
             Message::Metadata { item, .. } if current => {
-                self.link.feed_deadline = self.cx.now().after(FEED_TIMEOUT);
+                self.link.feed_deadline = self.cx.now().after(Timeouts::of(&self.cx).feed);
                 self.link.last_metadata = Some(self.cx.now());
                 self.receive_metadata(item).unwrap_or_else(|error| self.cx.exit(error));
             }
@@ -111,7 +110,7 @@ impl Broker {
             Node::Controller(controller),
             Message::Request { call, founding: self.founding(), command: Box::new(command) },
         );
-        self.cx.after(CALL_TIMEOUT, Timer::CallTimeout(call));
+        self.cx.after(Timeouts::of(&self.cx).call, Timer::CallTimeout(call));
     }
 
     /// `Err(None)` is a timeout.
@@ -130,8 +129,10 @@ impl Broker {
         if matches!(result, Err(None | Some(ErrorCode::NotController | ErrorCode::InconsistentClusterId))) {
             self.link.avoid(controller);
         }
-        if matches!((&call, &result), (Call::Register { .. } | Call::Heartbeat, Err(None))) {
-            // A real broker probes first. Without that, takeovers also meet more of the other faults.
+        // A real broker probes before it reports. Without that, takeovers also meet more of the other faults. But
+        // the runs with a deployment's timers count elections, and cut no link, so a probe would succeed there.
+        let is_unanswered = matches!((&call, &result), (Call::Register { .. } | Call::Heartbeat, Err(None)));
+        if is_unanswered && !self.cx.workload.has_deployed_timers {
             for voter in self.link.voters.iter().filter(|id| **id != controller) {
                 self.cx.send(Node::Controller(*voter), Message::Unreachable(controller));
             }
@@ -270,7 +271,7 @@ impl Broker {
                 link.avoid(controller);
             }
             let (controller, stream) = *link.feed.insert((link.voters[0], StreamId(cx.next_id())));
-            link.feed_deadline = cx.now().after(FEED_TIMEOUT);
+            link.feed_deadline = cx.now().after(Timeouts::of(cx).feed);
             cx.send(
                 Node::Controller(controller),
                 Message::FollowMetadata { stream, founding, applied: self.image.position() },

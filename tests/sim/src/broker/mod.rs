@@ -20,13 +20,14 @@ use std::rc::Rc;
 use minikafka_log_manager::{LogEvent, Runtime};
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
-use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig, PlannedStop, ReplicaEvent, StreamId};
+use minikafka_replication::{BrokerLifecycle, Effect, PlannedStop, ReplicaEvent, StreamId};
 use minikafka_storage::{DirectoryError, SimDisk};
 
 use crate::context::{Context, Input, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{Message, Node};
-use crate::setup::{Bug, SESSION, cluster_id, ms};
+use crate::setup::{Bug, cluster_id};
+use crate::timeouts::Timeouts;
 pub(crate) use runtime::Hosted;
 use runtime::{Deferred, SimRuntime};
 
@@ -65,13 +66,7 @@ impl Broker {
         disk: &SimDisk,
     ) -> Result<Broker, DirectoryError> {
         let rt = SimRuntime::open(cx, id, disk)?;
-        let config = LifecycleConfig {
-            heartbeat_interval: ms(300),
-            session_timeout: SESSION,
-            registration_timeout: ms(3_600_000),
-            shutdown_timeout: ms(2000),
-        };
-        let mut lifecycle = BrokerLifecycle::new(config, cx.now());
+        let mut lifecycle = BrokerLifecycle::new(Timeouts::of(cx).lifecycle, cx.now());
         if let Some(Bug::Replication(bug)) = cx.bug {
             lifecycle.seed_bug(bug);
         }
@@ -185,7 +180,7 @@ impl Broker {
             Timer::Fetcher(leader) => self.fetch(leader),
             Timer::Serve(stream) => self.serve(stream),
             Timer::EpochsWritten(id) => self.write_epochs(id),
-            Timer::Sync => unreachable!("only controllers set it"),
+            Timer::Sync | Timer::SlowSync => unreachable!("only controllers set them"),
         }
     }
 

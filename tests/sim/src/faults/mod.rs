@@ -22,6 +22,7 @@ mod older_copy;
 mod operator;
 mod scenarios;
 mod second_cluster;
+mod slowness;
 mod transactions;
 mod transient;
 mod voters;
@@ -37,11 +38,12 @@ use minikafka_model::{BrokerId, Mono};
 use crate::admin::{self, ARCHIVE, EVENTS, PAYMENTS, REPLICATION_FACTOR};
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::context::{Checked, Context};
+use crate::context::{Checked, Context, Input, Timer};
 use crate::coverage::Fault;
 use crate::message::Node;
 use crate::setup::{Power, ms};
 pub(crate) use older_copy::{Removed, Replacement};
+pub use slowness::Slowness;
 
 const POLL_INTERVAL: Duration = ms(200);
 
@@ -51,6 +53,8 @@ pub(crate) enum Action {
     Kill(Node),
     Start(Node),
     Resume(Node),
+    /// One of the repeated pauses of a slow quorum.
+    PauseController(Slowness),
     FreeResources(Node),
     Reconnect(Vec<(Node, Node)>),
     RestoreNetwork,
@@ -103,6 +107,17 @@ impl Injector {
         }
         self.recover()?;
         self.finish()
+    }
+
+    /// Has each producer write a record. An idle one has no timer, so it would not make its final write.
+    pub(crate) fn wake_idle_producers(&mut self) -> Checked {
+        for id in 0..self.cluster.clients.len() {
+            if let (_, Client::Producer(producer)) = &mut self.cluster.clients[id] {
+                producer.remaining += 1;
+                self.cluster.step(Node::Client(id as u16), Input::Timer(Timer::Tick))?;
+            }
+        }
+        Ok(())
     }
 
     /// Lets the clients of a recovered cluster finish, and checks the logs against their history.
@@ -332,6 +347,7 @@ impl Injector {
                 }
             }
             Action::Resume(node) => cluster.resume(node)?,
+            Action::PauseController(slowness) => self.pause_controller(slowness),
             Action::FreeResources(node) => {
                 let machine = cluster.machine(node);
                 machine.disk.set_exhausted(None);
@@ -358,6 +374,7 @@ impl Injector {
     pub(crate) fn heal(&mut self) -> Checked {
         self.cluster.network.cut.clear();
         self.cluster.network.fetch_delays.clear();
+        self.end_slowness();
         for node in self.nodes() {
             self.cluster.machine(node).free_disk();
             self.perform(Action::FreeResources(node))?;

@@ -31,6 +31,8 @@ use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
+use minikafka_raft::Timers;
+
 use crate::cluster::{Cluster, FIRST_CONTROLLER};
 use crate::context::Context;
 pub use crate::lost_metadata::ControllerBackup;
@@ -80,6 +82,8 @@ pub struct Schedule {
     shape: Shape,
     is_combined: bool,
     has_groups: bool,
+    /// The quorum's timers, if the cluster has the timers of a deployment.
+    deployed_timers: Option<Timers>,
     topic_config: BTreeMap<&'static str, &'static str>,
     bug: Option<Bug>,
     steps: Box<dyn Fn(&mut Run) -> StepResult>,
@@ -97,6 +101,7 @@ impl Schedule {
             shape,
             is_combined: false,
             has_groups: false,
+            deployed_timers: None,
             topic_config: topic_config.into(),
             bug: None,
             steps: Box::new(steps),
@@ -119,6 +124,11 @@ impl Schedule {
         Schedule { has_groups: true, ..self }
     }
 
+    /// Gives the brokers the default sessions and heartbeats instead of short ones, and the quorum these timers.
+    pub fn with_deployed_timers(self, quorum: Timers) -> Schedule {
+        Schedule { deployed_timers: Some(quorum), ..self }
+    }
+
     /// Plants a bug in the production code.
     pub fn with_bug(self, bug: Bug) -> Schedule {
         Schedule { bug: Some(bug), ..self }
@@ -139,10 +149,12 @@ impl Schedule {
     /// # Errors
     /// A step fails, an invariant is violated, or the cluster does not recover.
     pub fn run(&self, seed: u64) -> Result<(), Failure> {
-        let setup = Setup { elr: true, trace: true, ..Setup::of_seed(seed) };
+        let deployed_quorum_timers = self.deployed_timers.unwrap_or_default();
+        let setup = Setup { elr: true, trace: true, deployed_quorum_timers, ..Setup::of_seed(seed) };
         let workload = Workload {
             is_combined: self.is_combined,
             has_groups: self.has_groups,
+            has_deployed_timers: self.deployed_timers.is_some(),
             compacts: self.topic_config.get("cleanup.policy").is_some_and(|it| it.contains("compact")),
             ..Workload::default()
         };

@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, FIRST_CONTROLLER, PROBER, Process};
 use crate::context::{Checked, ClientEvent, Context, Input, Timer};
 use crate::coverage::Event;
-use crate::faults::{Action, Injector};
+use crate::faults::{Action, Injector, Slowness};
 use crate::message::{Message, Node, Write};
 use crate::records::DELETER;
 
@@ -261,6 +261,22 @@ impl Run {
         self.injector.cluster.network.cut.clear();
     }
 
+    /// Slows the controllers down until [`Run::heal`].
+    #[track_caller]
+    pub fn slow_down_quorum(&mut self, slowness: Slowness) {
+        self.begin("slow down the quorum");
+        self.injector.slow_down_quorum(slowness);
+    }
+
+    /// Creates a second topic on these brokers, and waits until the controllers have committed it.
+    #[track_caller]
+    pub fn create_second_topic(&mut self, replicas: &[i32]) -> StepResult {
+        self.begin("create a second topic");
+        self.wait_for(|it| it.cluster.active_controller().is_some())?;
+        self.submit(admin::create_second_topic(replicas.iter().copied().map(BrokerId).collect()))?;
+        self.wait_for(|it| it.cluster.image().topic_id(admin::EVENTS).is_some())
+    }
+
     /// Leaves no free space on a node's disk.
     #[track_caller]
     pub fn fill_disk(&mut self, id: i32) {
@@ -375,10 +391,7 @@ impl Run {
         self.heal()?;
         self.begin("recover and check the history");
         self.injector.recover()?;
-        // An idle producer has no timer, so it would not make its final write.
-        for client in 0..self.injector.cluster.clients.len() {
-            self.produce(client as u16, 1)?;
-        }
+        self.injector.wake_idle_producers()?;
         self.injector.finish()?;
         self.injector.cluster.check_survivors()
     }

@@ -7,6 +7,7 @@ mod schedules;
 #[cfg(feature = "seeded-bugs")]
 mod seeded_bugs;
 mod seeds;
+mod slow_quorum;
 mod stalls;
 mod stragglers;
 mod wrong_directories;

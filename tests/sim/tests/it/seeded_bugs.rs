@@ -32,6 +32,11 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         ),
         (Bug::Quorum(Quorum::FoundingsNotCompared), restores::second_cluster(), "contradicts"),
         (Bug::Quorum(Quorum::OwnPauseCountsAsSilence), stalls::paused_controller(), "no broker is fenced"),
+        (
+            Bug::Quorum(Quorum::EveryPauseRenewsSessions),
+            crate::slow_quorum::repeatedly_paused_sole_controller(),
+            "until broker 2 leads",
+        ),
         (Bug::Quorum(Quorum::StalledControllerKeepsBrokers), stalls::hung_controllers(), "learn of the move"),
         (Bug::Replication(Replication::OwnStallCountsAsLag), stalls::paused_leader(), "the ISR stays full"),
         (
