@@ -60,6 +60,7 @@ impl Event {
                 Event::Log(
                     LogEvent::StorageUnavailable { .. }
                         | LogEvent::DirectoryNameTaken { .. }
+                        | LogEvent::LeftoversFound { .. }
                         | LogEvent::ReplicaDamaged { .. }
                         | LogEvent::RepairBlocked { .. }
                         | LogEvent::FormerDirectory { .. }

@@ -81,6 +81,8 @@ pub enum SeededBug {
     OlderCopyCountsAsShortened,
     /// The last leader starts with an empty log where its older copy has none.
     OlderCopyLeadsWithNewLog,
+    /// A `*-damaged` directory that a copy has kept makes a repaired replica count as behind again.
+    FinishedRepairResumed,
     /// The history that a broker registers with is saved only for a new leader epoch.
     HistoryOmitsSettings,
     /// Under restored controllers, a leader yields only to a longer log.

@@ -4,7 +4,8 @@
 
 use std::fmt;
 
-use minikafka_model::{BrokerId, Mono, Offset, TopicPartition};
+use minikafka_model::{BrokerId, Mono, Offset, PartitionIndex, TopicPartition};
+use minikafka_storage::Leftovers;
 use serde::Serialize;
 
 /// An event of the log directory or of one log.
@@ -16,6 +17,8 @@ pub enum LogEvent {
     Recovery { logs: usize, recovered: usize, clean: bool, took_ms: u64 },
     /// Opening a log changed it.
     LogRecovered { topic: String, partition: i32, reason: String },
+    /// A log's directory had files that the log had deleted, as a copy in two passes does.
+    LeftoversFound { topic: String, partition: i32, reason: String },
     /// A malformed checkpoint or `partition.metadata` was renamed, or damaged files were left over.
     FileSetAside { reason: String },
     /// A directory that the metadata does not assign to this broker was renamed.
@@ -66,6 +69,14 @@ pub enum LogEvent {
 }
 
 impl LogEvent {
+    pub(crate) fn leftovers_found(topic: &str, partition: PartitionIndex, leftovers: &Leftovers) -> LogEvent {
+        LogEvent::LeftoversFound {
+            topic: topic.to_owned(),
+            partition: partition.0,
+            reason: leftovers.to_string(),
+        }
+    }
+
     pub(crate) fn records_lost(topic: &str, at: TopicPartition, reason: String) -> LogEvent {
         LogEvent::RecordsLost { topic: topic.to_owned(), partition: at.partition.0, reason }
     }
@@ -151,7 +162,8 @@ impl fmt::Display for LogEvent {
             LogEvent::RecordsLost { topic, partition, reason } => {
                 (topic, partition, format!("Committed records may be lost: {reason}"))
             }
-            LogEvent::LogRecovered { topic, partition, reason } => (topic, partition, reason.clone()),
+            LogEvent::LogRecovered { topic, partition, reason }
+            | LogEvent::LeftoversFound { topic, partition, reason } => (topic, partition, reason.clone()),
             LogEvent::StrayLog { topic, partition, path } => {
                 (topic, partition, format!("The log is not assigned to this broker; moved it to {path}"))
             }

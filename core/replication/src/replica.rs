@@ -172,7 +172,13 @@ impl Replica {
         if error.is_resource_exhaustion() {
             out.push(Effect::LogFailed { error: error.to_string(), reach: Reach::Call });
         } else if error.reach() == Reach::Replica {
-            state.mark_damaged(role.as_leader_mut(), error.to_string(), Severity::ReadOnly, out);
+            let reason = match &error {
+                LogError::Unreadable(damage) => {
+                    format!("{error}; {}", state.log.records_after_damage(damage.offset, Offset::ZERO))
+                }
+                _ => error.to_string(),
+            };
+            state.mark_damaged(role.as_leader_mut(), reason, Severity::ReadOnly, out);
         } else {
             self.fail(error.to_string(), error.reach(), out);
         }

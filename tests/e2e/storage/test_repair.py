@@ -130,6 +130,10 @@ def test_the_last_eligible_replica_waits_for_another_and_truncates_nobody(c, top
     repaired(c, topic, 1)
 
 
+def explanation(c, topic):
+    return " ".join(minikafka(f"explain {topic}", bootstrap=c.bootstrap, code=None).stdout.split())
+
+
 def test_a_sole_replica_with_an_unreadable_batch_keeps_working(c, topic):
     node = c.brokers[1]
     directory = fill(c, topic, [1])
@@ -142,6 +146,9 @@ def test_a_sole_replica_with_an_unreadable_batch_keeps_working(c, topic):
     blocked(c, topic, 1)
     assert write(node, topic) == (0, len(VALUES))
     assert contents(directory).startswith(before)
+    following = f"up to {len(VALUES) + 1 - bad} records follow the damage (offsets {bad} to {len(VALUES)})"
+    lab.eventually("explain counts the new record too", lambda: following in explanation(c, topic), 30)
+    assert f"up to {len(VALUES) - bad} records follow the damage" in node.log()
     topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": after}]}]
     ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})
     lab.eventually("the damage is gone", lambda: c.state(topic, 0, 1)["repair"] is None, 30)
@@ -157,6 +164,8 @@ def test_a_sole_replica_is_truncated_only_when_the_operator_accepts_the_loss(c, 
         start(node)
         blocked(c, topic, 1)
         intact = read_intact(c, topic)
+        cost = f"a cut gives up at least {len(VALUES) - len(intact)} offsets"
+        assert cost in explanation(c, topic) and cost in node.log()
         node.stop()
         assert contents(directory) == left
     (directory / "accept-data-loss").touch()

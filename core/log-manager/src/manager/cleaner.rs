@@ -198,7 +198,8 @@ impl<H: Clone> LogManager<H> {
         stats.max_dirty_percent = (max_ratio * 100.0) as u64;
     }
 
-    /// Rolls an overdue active segment and syncs the closed ones, which makes them eligible.
+    /// Rolls an overdue active segment and syncs the closed ones, which makes them eligible. So that their
+    /// transactions count as decided, it also syncs any markers of theirs in the active segment.
     fn close_segments(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -212,7 +213,10 @@ impl<H: Clone> LogManager<H> {
                 log.roll_for_compaction(&config, rt.now().wall)
             }
         })??;
-        Ok(sync_now(rt, &hosted.handle, SyncUpto::Sealed)?)
+
+        let has_unsynced_markers =
+            hosted.with_log(rt, |log| log.oldest_unsynced_transaction()).flatten().is_some();
+        Ok(sync_now(rt, &hosted.handle, if has_unsynced_markers { SyncUpto::End } else { SyncUpto::Sealed })?)
     }
 
     /// Measures how dirty a log is, and whether a round is due. Only committed records count: an uncommitted
@@ -253,6 +257,15 @@ impl<H: Clone> LogManager<H> {
             self.assess(rt, &hosted).inspect_err(|error| self.round_failed(rt, cleaner, &hosted, error));
         let backlog = backlog.ok().filter(|backlog| backlog.due)?;
         let round = hosted.with_log(rt, |log| log.start_round(backlog, limits.buffer_bytes, rt.random()))?;
+
+        // Later batches are also the reason to drop a last tombstone, a marker that fences, or a producer's older
+        // headers. No value depends on these, so a full disk does not hold the round up.
+        if let Err(error) = self.with_reserve(rt, &hosted, || sync_now(rt, &hosted.handle, SyncUpto::End))
+            && !error.is_resource_exhaustion()
+        {
+            self.round_failed(rt, cleaner, &hosted, &error.into());
+            return None;
+        }
         Some(Running { hosted, round, started: rt.now().mono })
     }
 

@@ -31,7 +31,16 @@ impl<H: Clone> LogManager<H> {
             _ if error.reach() == Reach::Replica => Severity::ReadOnly,
             _ => return self.directory_error(rt, error),
         };
-        rt.update(handle, |replica, out| replica.mark_damaged(error.to_string(), severity, out));
+        rt.update(handle, |replica, out| {
+            let reason = match (error, severity, replica.log()) {
+                // A log with one unreadable batch goes on growing, so each step of its repair counts again.
+                (LogError::Unreadable(damage), Severity::TailLost(end), Some(log)) => {
+                    format!("{error}; {}", log.records_after_damage(damage.offset, end))
+                }
+                _ => error.to_string(),
+            };
+            replica.mark_damaged(reason, severity, out);
+        });
     }
 
     /// Tells one unreadable batch from a lost tail. If the file ends before the batch, and the log's last

@@ -9,6 +9,7 @@ use minikafka_model::TopicPartition;
 use minikafka_replication::{Release, ReleaseScope};
 
 use super::{Hosted, LogManager, Logs};
+use crate::event::{LogEvent, RepairStage};
 use crate::marked_logs::MarkedLogs;
 use crate::runtime::Runtime;
 use crate::store::Source;
@@ -60,16 +61,48 @@ impl<H: Clone> LogManager<H> {
         logs.new_logs.retain(|at| logs.unhealthy.contains_key(at) || logs.hosted.get(at).is_some_and(is_new));
     }
 
-    /// The warning of a leader that hands over although the previous directories have not returned.
-    pub(super) fn loss_of_directories(
+    /// Returns whether a blocked leader waits for directories, and says so whenever they change.
+    pub(super) fn report_awaited_directories(
         &self,
         rt: &impl Runtime<Handle = H>,
         hosted: &Hosted<H>,
-    ) -> Option<String> {
-        let new = rt.update(&hosted.handle, |replica, _| replica.accepted_directories())?;
-        Some(format!(
+    ) -> bool {
+        let Some(new) = rt.update(&hosted.handle, |replica, _| replica.awaited_directories()) else {
+            return false;
+        };
+
+        let reason = new.to_string();
+        if self.set_reason(rt, hosted.at, RepairStage::Blocked, &reason) {
+            let topic = hosted.topic.to_string();
+            rt.emit(LogEvent::RepairBlocked { topic, partition: hosted.at.partition.0, reason });
+        }
+        true
+    }
+
+    /// Returns whether a leader resigns although the previous directories have not returned, and warns of that once.
+    pub(super) fn report_given_up_directories(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+    ) -> bool {
+        let Some(new) = rt.update(&hosted.handle, |replica, _| replica.accepted_directories()) else {
+            return false;
+        };
+
+        let reason = format!(
             "the partition goes on without any records in the previous data directories of {}",
             new.names()
-        ))
+        );
+        if self.set_reason(rt, hosted.at, RepairStage::Resigning, &reason) {
+            rt.emit(LogEvent::records_lost(&hosted.topic, hosted.at, reason));
+        }
+        true
+    }
+
+    /// Like `set_stage`, but returns whether the reason has changed.
+    fn set_reason(&self, rt: &impl Runtime, at: TopicPartition, stage: RepairStage, reason: &str) -> bool {
+        let is_known = self.repair_status(at).is_some_and(|status| status.reason == reason);
+        self.set_stage(rt, at, stage, reason);
+        !is_known
     }
 }

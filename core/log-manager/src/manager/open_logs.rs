@@ -21,7 +21,7 @@ use super::{Condition, Hosted, LogManager, Logs};
 use crate::config::SeededBug;
 use crate::event::LogEvent;
 use crate::runtime::{NewReplica, Runtime};
-use crate::set_aside::SetAside;
+use crate::set_aside::{Lineage, SetAside};
 use crate::store::{Opened, Source, shortened_reason};
 use crate::topic_settings::TopicSettings;
 
@@ -128,6 +128,11 @@ impl<H: Clone> LogManager<H> {
             if matches!(&result, Some(Ok(opened)) if opened.was_scanned()) {
                 scanned += 1;
             }
+            if let Some(Ok(Opened::Healthy { log, .. })) = &result
+                && let Some(copying) = logs.copying.get_mut(&plan.at)
+            {
+                copying.opened(&Lineage::of(log));
+            }
             replicas.push(self.new_replica(rt, logs, plan, result));
         }
 
@@ -201,7 +206,7 @@ impl<H: Clone> LogManager<H> {
     /// Builds the replica for one result of `open_in_parallel`. Without a log it is offline and unopened.
     fn new_replica(
         &self,
-        rt: &impl Runtime,
+        rt: &impl Runtime<Handle = H>,
         logs: &mut Logs<H>,
         plan: &ToOpen,
         result: Option<Result<Opened, LogError>>,
@@ -231,10 +236,19 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Builds the replica of an opened log, and records it as healthy or damaged.
-    fn replica_of(&self, rt: &impl Runtime, logs: &mut Logs<H>, plan: &ToOpen, opened: Opened) -> Replica {
+    fn replica_of(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &mut Logs<H>,
+        plan: &ToOpen,
+        opened: Opened,
+    ) -> Replica {
         let evidence = self.evidence(logs, plan);
         let (log, Defect { severity, reason }) = match opened {
-            Opened::Healthy { log, change, cut_batches, .. } => {
+            Opened::Healthy { log, change, leftovers, cut_batches, .. } => {
+                if !leftovers.is_empty() {
+                    rt.emit(LogEvent::leftovers_found(&plan.topic, plan.at.partition, &leftovers));
+                }
                 if let Some(reason) = change {
                     let topic = plan.topic.to_string();
                     rt.emit(LogEvent::LogRecovered { topic, partition: plan.at.partition.0, reason });

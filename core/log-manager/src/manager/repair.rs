@@ -55,7 +55,7 @@ impl<H: Clone> LogManager<H> {
     /// the last leader epoch in which it may have fetched, or `None` if it has just been opened.
     pub(super) fn record_damage(
         &self,
-        rt: &impl Runtime,
+        rt: &impl Runtime<Handle = H>,
         logs: &mut Logs<H>,
         at: TopicPartition,
         reason: String,
@@ -64,14 +64,18 @@ impl<H: Clone> LogManager<H> {
     ) {
         let topic = logs.image.topic_name(at.topic).map(ToString::to_string).unwrap_or_default();
         let partition = at.partition.0;
-        self.set_stage(rt, at, RepairStage::Resigning, &reason);
+        let report = match (logs.hosted.get(&at), fetched_in) {
+            (Some(hosted), Some(_)) => hosted.with_records_after_damage(rt, &reason),
+            _ => reason.clone(),
+        };
+        self.set_stage(rt, at, RepairStage::Resigning, &report);
 
         // A log that only has to be compared with its followers has intact files.
         rt.emit(if severity.is_some_and(Severity::awaits_followers) {
             let reason = format!("Looking for a more complete replica: {reason}");
             LogEvent::LogRecovered { topic, partition, reason }
         } else {
-            LogEvent::ReplicaDamaged { topic, partition, reason: reason.clone() }
+            LogEvent::ReplicaDamaged { topic, partition, reason: report }
         });
         logs.unhealthy.insert(at, Condition::Damaged { reason, fetched_in });
     }
@@ -263,14 +267,11 @@ impl<H: Clone> LogManager<H> {
                 rt.update(&hosted.handle, |replica, out| replica.limit_wait_for_followers(now, out));
             }
             Step::LeaveIsr => self.resign(rt, hosted.at, state),
-            Step::AwaitSuccessor { damage } => self.await_successor(rt, logs, hosted, damage),
+            Step::AwaitSuccessor { damage } => self.await_successor(rt, logs, hosted, &damage),
             Step::Resign { damage } => {
                 self.resign(rt, hosted.at, state);
-                let loss = self.loss_of_directories(rt, hosted);
-                let is_news =
-                    self.set_stage(rt, hosted.at, RepairStage::Resigning, loss.as_ref().unwrap_or(&damage));
-                if is_news && let Some(loss) = loss {
-                    rt.emit(LogEvent::records_lost(&hosted.topic, hosted.at, loss));
+                if !self.report_given_up_directories(rt, hosted) {
+                    self.set_stage(rt, hosted.at, RepairStage::Resigning, &damage);
                 }
             }
 
@@ -313,17 +314,19 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Reports the repair as blocked, once for each reason. If the log start has passed the damage, it clears that instead.
+    /// Reports the repair as blocked, once. If the log start has passed the damage, it clears that instead.
     fn await_successor(
         &self,
         rt: &impl Runtime<Handle = H>,
         logs: &mut Logs<H>,
         hosted: &Hosted<H>,
-        reason: String,
+        damage: &str,
     ) {
-        let awaited = rt.update(&hosted.handle, |replica, _| replica.awaited_directories());
-        let reason = awaited.map_or(reason, |new| new.to_string());
+        if self.report_awaited_directories(rt, hosted) {
+            return;
+        }
 
+        let reason = hosted.with_records_after_damage(rt, damage);
         // With a successor, even that damage is repaired, because it can still stop the cleaner.
         if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
             logs.unhealthy.remove(&hosted.at);
@@ -481,7 +484,7 @@ impl<H: Clone> LogManager<H> {
         lock(&self.repairs).remove(&hosted.at);
     }
 
-    /// Publishes the stage of a repair. Returns whether it or its reason has changed.
+    /// Publishes the stage of a repair and its reason. Returns whether the stage changed.
     pub(super) fn set_stage(
         &self,
         rt: &impl Runtime,
@@ -490,13 +493,12 @@ impl<H: Clone> LogManager<H> {
         reason: &str,
     ) -> bool {
         let mut repairs = lock(&self.repairs);
-        let same_stage = repairs.get(&at).filter(|status| status.stage == stage);
-        let changed = same_stage.is_none_or(|status| status.reason != reason);
-        if changed {
-            let since = same_stage.map_or(rt.now().mono, |status| status.since);
-            repairs.insert(at, RepairStatus { stage, reason: reason.to_owned(), since });
+        if let Some(status) = repairs.get_mut(&at).filter(|status| status.stage == stage) {
+            reason.clone_into(&mut status.reason);
+            return false;
         }
-        changed
+        repairs.insert(at, RepairStatus { stage, reason: reason.to_owned(), since: rt.now().mono });
+        true
     }
 }
 
@@ -504,6 +506,16 @@ impl<H> Hosted<H> {
     /// Whether `min.insync.replicas` keeps the others from committing without this replica.
     fn is_needed_to_commit(&self, state: &PartitionState) -> bool {
         self.settings.replica.min_insync_replicas >= state.replicas.len()
+    }
+
+    /// Adds how many records follow an unreadable batch now. Other damage stops the writes, so its reason has
+    /// that number from the start.
+    fn with_records_after_damage(&self, rt: &impl Runtime<Handle = H>, reason: &str) -> String {
+        let following = rt.update(&self.handle, |replica, _| match replica.damage()?.severity {
+            Severity::Unreadable(at) => replica.log().map(|log| log.records_after_damage(at, Offset::ZERO)),
+            _ => None,
+        });
+        following.map_or_else(|| reason.to_owned(), |following| format!("{reason}; {following}"))
     }
 
     fn severity(&self, rt: &impl Runtime<Handle = H>) -> Option<Severity> {

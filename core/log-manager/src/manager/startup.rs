@@ -11,7 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use minikafka_model::{Offset, TopicPartition, seeded_bug};
+use minikafka_metadata::{PartitionState, Recovery};
+use minikafka_model::{BrokerId, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Checkpoint, CheckpointName, DamagedCopy, PartitionDir};
 
 use super::logs::{leads_next, others_will_follow};
@@ -81,7 +82,7 @@ impl<H: Clone> LogManager<H> {
         let is_older_copy = has_stale_marker || outdated_since.is_some();
 
         self.reclaim_shared_directories(rt, &image, &mut partitions);
-        let LoadPlan { sources, wiped_leaders, copying } =
+        let LoadPlan { sources, wiped_leaders, mut copying } =
             self.plan_load(rt, &image, &mut partitions, &damaged, wiped, is_older_copy);
         // These entries tell the next start, too, that the logs are missing.
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
@@ -99,7 +100,11 @@ impl<H: Clone> LogManager<H> {
         let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
         let older_copies = if is_older_copy { Some(replicated()) } else { None };
 
-        for at in copying.keys() {
+        for (at, copying) in &mut copying {
+            let is_trusted = clean && !accepts_loss && !superseded.contains(*at);
+            seeded_bug!(self.config, FinishedRepairResumed => let is_trusted = false);
+            copying.stopped_in_sync = is_trusted
+                && image.partition(*at).is_some_and(|state| is_eligible(self.config.broker, state));
             self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
         }
         let strays = partitions.into_keys().map(|name| (name, Departure::Stray)).collect();
@@ -204,13 +209,20 @@ impl<H: Clone> LogManager<H> {
             for copy in damaged.iter().filter(|copy| copy.is_of(topic, at.partition)) {
                 // The topic may have been deleted and created again.
                 let checkpoint = RepairCheckpoint::read(&*self.store.disk, &copy.path).ok().flatten();
-                if checkpoint.is_none_or(|checkpoint| checkpoint.topic == at.topic) {
+                if checkpoint.is_none_or(|checkpoint| checkpoint.topic == at.topic)
+                    && !self.store.has_been_renamed(&copy.path)
+                {
                     plan.copying.entry(at).or_default().unread.push(copy.path.clone());
                 }
             }
         }
         plan
     }
+}
+
+/// Whether the metadata credits `broker` with every committed record.
+fn is_eligible(broker: BrokerId, state: &PartitionState) -> bool {
+    state.recovery == Recovery::Recovered && (state.isr.contains(&broker) || state.elr.contains(&broker))
 }
 
 /// The `*-damaged` directories that no repair continues with, because their replicas are not assigned.

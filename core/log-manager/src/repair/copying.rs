@@ -21,6 +21,8 @@ pub(crate) struct Copying {
     pub(crate) clean_until: Option<CleanUntil>,
     /// How complete the copy is known to be.
     pub(crate) progress: Progress,
+    /// The last process has stopped cleanly with this replica in the ISR. Set until the copy is opened.
+    pub(crate) stopped_in_sync: bool,
 }
 
 /// The last metadata, as long as this process has seen a clean leader in every epoch since the damage.
@@ -84,6 +86,18 @@ impl Copying {
     pub(crate) fn elected(&mut self, partition: &PartitionState, without_lag_in: Option<LeaderEpoch>) {
         let followed_last_leader = without_lag_in.map(LeaderEpoch::next) == Some(partition.leader_epoch);
         if partition.recovery == Recovery::Recovered && (partition.isr.len() > 1 || followed_last_leader) {
+            self.progress = Progress::CaughtUp;
+        }
+    }
+
+    /// Marks a copy that was found at start-up as caught up, if it stopped in sync and has all that the old
+    /// logs had committed. Their repair has then ended, and they may be left over from an earlier pass of a
+    /// copy of the log directory. Otherwise the last leader would return as one that has lost its source.
+    pub(crate) fn opened(&mut self, copy: &Lineage) {
+        let replaces = |old: &SetAside| {
+            copy.end >= old.high_watermark() && copy.contains(&old.lineage, old.committed_end())
+        };
+        if std::mem::take(&mut self.stopped_in_sync) && self.set_aside.iter().all(replaces) {
             self.progress = Progress::CaughtUp;
         }
     }

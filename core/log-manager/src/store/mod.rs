@@ -20,8 +20,8 @@ use minikafka_model::{
     BrokerEpoch, ClusterId, DirectoryId, Offset, PartitionIndex, TopicId, TopicPartition, seeded_bug,
 };
 use minikafka_storage::{
-    Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, LogDirectory, LogError,
-    META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionDir, RECOVERY_POINT_CHECKPOINT,
+    Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, Leftovers, LogDirectory,
+    LogError, META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionDir, RECOVERY_POINT_CHECKPOINT,
 };
 
 use crate::config::{LogManagerConfig, SeededBug};
@@ -127,7 +127,7 @@ impl Store {
         let clean = if lost_recovery_points { None } else { contents.clean };
         let identity = identity_of(&directory, clean.as_ref().and_then(|marker| marker.broker_epoch), config);
         let partitions = contents.partitions.into_iter().map(|dir| ((dir.topic.clone(), dir.partition), dir));
-        let inventory = Inventory {
+        let mut inventory = Inventory {
             clean: clean.is_some(),
             is_older_copy: contents.stale_marker.is_some(),
             superseded,
@@ -144,7 +144,26 @@ impl Store {
 
         let store = Store { disk, directory, identity, ignores_case };
         store.forget_deleted_partitions(&inventory)?;
+        store.remove_leftover_markers(&mut inventory)?;
         Ok((store, inventory))
+    }
+
+    /// A log with the [`RESTORED`] marker is not closed cleanly. After a clean shutdown, the marker is therefore
+    /// left over from an earlier pass of a copy.
+    fn remove_leftover_markers(&self, inventory: &mut Inventory) -> Result<(), LogError> {
+        if !inventory.clean {
+            return Ok(());
+        }
+
+        for dir in inventory.partitions.values() {
+            let marker = dir.path.join(RESTORED);
+            if self.exists(&marker)? {
+                self.remove_marker(&dir.path, RESTORED)?;
+                let leftovers = Leftovers { kept: Vec::new(), removed: vec![marker] };
+                inventory.events.push(LogEvent::leftovers_found(&dir.topic, dir.partition, &leftovers));
+            }
+        }
+        Ok(())
     }
 
     /// Drops the checkpoint entries that a deletion on a full disk has left, which would pass for lost logs.
@@ -219,20 +238,32 @@ impl Store {
 
     /// Renames a `*-damaged` directory to `*-stray`, which only an operator removes.
     pub(crate) fn keep_as_stray(&self, copy: &Path) -> Result<PathBuf, LogError> {
-        let extension = copy.extension().unwrap_or_default().to_string_lossy();
-        let stray = copy.with_extension(extension.replace("-damaged", "-stray"));
-        if self.disk.exists(copy).map_err(io_error(DiskOp::List, copy))? {
-            self.disk.rename(copy, &stray).map_err(io_error(DiskOp::Rename, copy))?;
+        let mut stray = renamed_copy(copy, "-stray");
+        if !self.exists(copy)? {
+            return Ok(stray);
         }
+
+        // See `has_been_renamed`.
+        let mut id = 0_u128;
+        while self.exists(&stray)? {
+            stray.set_extension(format!("{id:032x}-stray"));
+            id += 1;
+        }
+        self.disk.rename(copy, &stray).map_err(io_error(DiskOp::Rename, copy))?;
         Ok(stray)
+    }
+
+    /// Whether a `*-damaged` directory also exists under the name that the end of its repair gives it. It is
+    /// then left over from an earlier pass of a copy.
+    pub(crate) fn has_been_renamed(&self, copy: &Path) -> bool {
+        ["-stray", "-delete"].iter().any(|suffix| self.exists(&renamed_copy(copy, suffix)).unwrap_or(false))
     }
 
     /// Renames a `*-damaged` directory to `*-delete`, and returns the path to remove. Otherwise a restart
     /// before the removal would resume a repair that has ended. Removal frees space, so it must not depend on
     /// this rename.
     pub(crate) fn mark_deleted(&self, copy: &Path) -> PathBuf {
-        let extension = copy.extension().unwrap_or_default().to_string_lossy();
-        let deleted = copy.with_extension(extension.replace("-damaged", "-delete"));
+        let deleted = renamed_copy(copy, "-delete");
         if self.disk.rename(copy, &deleted).is_err() {
             return copy.to_owned();
         }
@@ -307,6 +338,12 @@ fn identity_of(
         directory: directory.meta().directory,
         previous_epoch: if can_detect_loss { clean_epoch } else { None },
     }
+}
+
+/// The path of a `*-damaged` directory with another suffix.
+fn renamed_copy(copy: &Path, suffix: &str) -> PathBuf {
+    let extension = copy.extension().unwrap_or_default().to_string_lossy();
+    copy.with_extension(extension.replace("-damaged", suffix))
 }
 
 fn differing_bits(TopicId(a): TopicId, TopicId(b): TopicId) -> u32 {

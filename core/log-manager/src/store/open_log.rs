@@ -12,7 +12,8 @@
 use minikafka_model::{Offset, TopicId, TopicPartition, WallMs};
 use minikafka_replication::Severity;
 use minikafka_storage::{
-    Checkpoint, DiskOp, Log, LogConfig, LogError, OpenMode, Opening, PARTITION_METADATA, PartitionDir, Reach,
+    Checkpoint, DiskOp, Leftovers, Log, LogConfig, LogError, OpenMode, Opening, PARTITION_METADATA,
+    PartitionDir, Reach,
 };
 
 use super::{ACCEPT_DATA_LOSS, MALFORMED, RESTORED, Store};
@@ -38,6 +39,7 @@ pub(crate) enum Opened {
         scanned: bool,
         /// What opening has changed in the log, for the operator.
         change: Option<String>,
+        leftovers: Leftovers,
         /// Recovery has truncated batches that followed a bad one.
         cut_batches: bool,
     },
@@ -85,7 +87,8 @@ impl Store {
             Source::New => {
                 let log =
                     self.directory.create_partition(topic, at.partition, at.topic, config.clone(), now)?;
-                Ok(Opened::Healthy { log, scanned: false, change: None, cut_batches: false })
+                let leftovers = Leftovers::default();
+                Ok(Opened::Healthy { log, scanned: false, change: None, leftovers, cut_batches: false })
             }
             Source::Missing => {
                 let dir = PartitionDir { topic_id: None, ..self.dir_of(topic, at) };
@@ -118,16 +121,16 @@ impl Store {
             return self.open_existing(dir, at, config, now);
         }
 
-        // Creating the partition over its files drops its checkpoint entries. Without them, the log is
-        // verified from the start and truncated at the first damage.
         let start = self.directory.checkpointed(Checkpoint::LogStart, topic, at.partition);
-        let mut log = self.directory.create_partition(topic, at.partition, at.topic, config.clone(), now)?;
+        let (mut log, report) =
+            self.directory.create_or_recover_partition(topic, at.partition, at.topic, config.clone(), now)?;
         // Deleted records stay deleted.
         log.advance_start(start.unwrap_or(Offset::ZERO).min(log.end_offset()))?;
         self.remove_marker(&dir.path, ACCEPT_DATA_LOSS)?;
 
         let change = format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
-        Ok(Opened::Healthy { log, scanned: true, change: Some(change), cut_batches: false })
+        let leftovers = report.leftovers;
+        Ok(Opened::Healthy { log, scanned: true, change: Some(change), leftovers, cut_batches: false })
     }
 
     /// Checks the directory's topic id, and opens its log, with recovery if it was not closed cleanly.
@@ -153,7 +156,8 @@ impl Store {
                 let _ = report.removal.run(&*self.disk);
                 let cut_batches = report.torn.as_ref().is_some_and(|torn| torn.batches_follow);
                 let change = report.torn.map(|torn| format!("Truncated the log after a crash: {torn}"));
-                Ok(Opened::Healthy { log, scanned: report.scanned_segments > 0, change, cut_batches })
+                let scanned = report.scanned_segments > 0;
+                Ok(Opened::Healthy { log, scanned, change, leftovers: report.leftovers, cut_batches })
             }
             Err(error) if error.reach() == Reach::Replica => {
                 let damaged_at = match &error {
@@ -220,6 +224,10 @@ impl Store {
                     log.end_offset() >= checkpointed && damaged_at.is_some_and(|at| at < log.end_offset());
                 let severity =
                     if is_complete { Severity::ReadOnly } else { Severity::TailLost(checkpointed) };
+                let reason = match damaged_at {
+                    Some(at) => format!("{reason}; {}", log.records_after_damage(at, checkpointed)),
+                    None => reason,
+                };
                 Ok(Opened::Damaged { log, severity, reason })
             }
             Err(error) if error.reach() == Reach::Replica => Ok(Opened::Unusable { reason }),

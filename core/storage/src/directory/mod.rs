@@ -304,6 +304,22 @@ impl LogDirectory {
         config: LogConfig,
         now: WallMs,
     ) -> Result<Log, LogError> {
+        self.create_or_recover_partition(topic, partition, id, config, now).map(|(log, _)| log)
+    }
+
+    /// Like [`LogDirectory::create_partition`], for a directory that may have files. Without checkpoint
+    /// entries they are verified from the start, and truncated at the first damage.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub fn create_or_recover_partition(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        id: TopicId,
+        config: LogConfig,
+        now: WallMs,
+    ) -> Result<(Log, RecoveryReport), LogError> {
         self.forget(&[(topic, partition)])?;
         let path = self.path.join(names::dir_name(topic, partition));
         self.disk.create_dir(&path).at(DiskOp::CreateDir, &path)?;
@@ -311,7 +327,7 @@ impl LogDirectory {
         sync_parent(&*self.disk, &path)?;
         let opening =
             Opening { clean: false, recovery_point: None, start_offset: None, high_watermark: None, now };
-        self.open_log(&path, config, opening).map(|(log, _)| log)
+        self.open_log(&path, config, opening)
     }
 
     fn open_log(

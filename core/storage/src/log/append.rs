@@ -273,6 +273,7 @@ impl Log {
                     self.epoch_file.changed();
                 }
             }
+            self.note_ending(header);
             if let Some(aborted) = self.producers.appended_at(header, batch.bytes(), now) {
                 newest.aborted().push(aborted);
                 aborts = true;

@@ -35,10 +35,10 @@ impl Log {
         opening: Opening,
     ) -> Result<Log, LogError> {
         let dir = Arc::new(GuardedDir::new(dir).read_only());
-        let Found { mut segments, extent, saved_start } = if disk.exists(&dir).at(DiskOp::List, &dir)? {
-            Found::list(disk, &dir, &config)?
+        let Found { mut segments, extent, saved_start, .. } = if disk.exists(&dir).at(DiskOp::List, &dir)? {
+            Found::list(disk, &dir, &config, &opening, opening.recovery_point.unwrap_or(Offset::ZERO))?.0
         } else {
-            Found { segments: Vec::new(), extent: None, saved_start: None }
+            Found::default()
         };
 
         // The extent file says where the log began, even if that segment is lost.
@@ -75,6 +75,25 @@ impl Log {
             }
         }
         Ok(log)
+    }
+
+    /// Tells the operator what a cut at damage would cost. The damage is at offset `at`, and the log is known to
+    /// have reached `reached`. Markers, compaction and further damage make the records fewer than the offsets.
+    pub fn records_after_damage(&self, at: Offset, reached: Offset) -> String {
+        let at = at.max(self.start);
+        let in_files = match self.end.since(at) {
+            ..=0 => "no readable record follows the damage".to_owned(),
+            1 => format!("up to 1 record follows the damage (offset {at})"),
+            count => format!("up to {count} records follow the damage (offsets {at} to {})", self.end.0 - 1),
+        };
+
+        if reached <= self.end.max(at) {
+            return in_files;
+        }
+        let count = reached.since(at);
+        format!(
+            "{in_files}, but the log had reached offset {reached}, so a cut gives up at least {count} offsets"
+        )
     }
 
     /// Restores the producers and the aborted transactions.

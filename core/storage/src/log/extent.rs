@@ -27,8 +27,8 @@ pub(super) struct Extent {
     pub(super) contiguous_from: Offset,
     /// Below this offset, segments may have gaps before their last batch.
     pub(super) compacted_below: Offset,
-    /// The leader's high watermark when this log last copied compacted data. The records that superseded the
-    /// missing ones lie below it.
+    /// The records that superseded the missing ones, and the markers that decided them, lie below this offset
+    /// or `compacted_below`. It is the high watermark at a fetch of compacted data, or at a round.
     pub(super) superseding_below: Offset,
     pub(super) cleaned: Cleaned,
 }
@@ -69,6 +69,15 @@ impl Extent {
                 next_horizon: if horizon > 0 { Some(WallMs(horizon)) } else { None },
             },
         })
+    }
+
+    /// This extent, with gaps allowed wherever `other` allows them too.
+    pub(super) fn allowing_gaps_of(self, other: Extent) -> Extent {
+        Extent {
+            contiguous_from: self.contiguous_from.max(other.contiguous_from),
+            compacted_below: self.compacted_below.max(other.compacted_below),
+            ..self
+        }
     }
 
     /// The name has two numbers, five once the log is compacted, and six if `superseding_below` is set too.

@@ -13,6 +13,7 @@ mod damaged;
 mod epoch_file;
 mod epoch_recovery;
 mod extent;
+mod leftovers;
 mod open;
 mod outline;
 mod read;
@@ -36,6 +37,7 @@ pub use append::Appended;
 pub use compaction::{Backlog, Candidate, CompactionError, Round, RoundStats};
 pub use consumer_read::ReadStop;
 pub use epoch_file::EpochCheckpoint;
+pub use leftovers::Leftovers;
 pub use open::Opening;
 pub use outline::{LogOutline, SegmentOutline};
 pub use read::{LogReader, ReadLimit, ReadRecords, Verified};
@@ -104,6 +106,8 @@ pub struct Log {
     epoch_file: Arc<EpochFile>,
     /// The producers' sequences and transactions as of the log end.
     producers: ProducerStates,
+    /// The transactions that a power loss could open again, although their first segment is closed.
+    unsynced_endings: Vec<transactions::Ending>,
     /// In a read-only log: the damage that hides which transactions are open or aborted.
     transactions_lost: Option<Arc<Damage>>,
     /// Counts truncations, for readers that work without the lock.

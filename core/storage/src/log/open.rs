@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use minikafka_model::{Offset, WallMs};
 
 use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
+use super::leftovers::{Listing, Stale};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
 use super::removal::remove;
 use super::snapshots::Replayed;
@@ -90,14 +91,16 @@ impl Log {
         recovery_point: Offset,
     ) -> Result<(Log, RecoveryReport), LogError> {
         let mut report = RecoveryReport { clean: opening.clean, ..RecoveryReport::default() };
-        remove_leftovers(&**disk, dir)?;
-        let found = Found::list(disk, dir, &config)?;
+        super::swap::resolve(disk, dir, opening.clean, &mut report.leftovers)?;
+        remove_temporary_files(&**disk, dir)?;
+        let (found, stale) = Found::list(disk, dir, &config, &opening, recovery_point)?;
         let extent = found.extent;
         let saved_start = found.saved_start;
         let opening = Opening { start_offset: saved_start.or(opening.start_offset), ..opening };
 
         let Checked { mut segments, end, epochs, epochs_changed } =
             found.check(dir, &config, &opening, recovery_point, &mut report)?;
+        stale.set_aside(&**disk, dir, &mut report.leftovers)?;
         dir.limit_gaps(end);
         if segments.is_empty() {
             segments.push(create_segment(disk, dir, end, &config, None)?);
@@ -178,6 +181,7 @@ impl Log {
             epochs,
             epoch_file: Arc::default(),
             producers: ProducerStates::default(),
+            unsynced_endings: Vec::new(),
             transactions_lost: None,
             generation: Arc::new(AtomicU64::new(0)),
             failed: Arc::new(AtomicBool::new(false)),
@@ -229,11 +233,13 @@ impl Log {
         self.load_aborted(first_scanned, opening.now)?;
         replace_aborted(&self.segments[first_scanned..], aborted)?;
         self.producers = producers;
+        self.note_recovered_endings();
 
+        // A snapshot inside a segment may be left over from records that have since been replaced.
+        let is_inside_segment = |at| at < self.end && self.is_stray_snapshot(at);
+        self.remove_snapshots(|at| unusable.contains(&at) || is_inside_segment(at))?;
         report.bad_snapshots = unusable.len();
-        if !unusable.is_empty() {
-            self.remove_snapshots(|at| unusable.contains(&at))?;
-        }
+
         if report.scanned_segments > 0 && self.end > self.newest().base {
             self.write_snapshot(self.end)?;
         }
@@ -241,9 +247,12 @@ impl Log {
     }
 }
 
-/// The contents of a partition directory, not yet checked.
+/// The contents of a partition directory without its leftovers, not yet checked.
+#[derive(Default)]
 pub(super) struct Found {
     pub(super) segments: Vec<Arc<Segment>>,
+    /// This many segments, from the first on, are known to end where the next begins.
+    pub(super) chained: usize,
     /// The offsets that the segments must cover, if the directory has an extent file.
     pub(super) extent: Option<Extent>,
     /// The log start offset, if the directory has a start file.
@@ -260,12 +269,14 @@ struct Checked {
 }
 
 impl Found {
-    /// Opens the segment files and determines where gaps are allowed. Writes nothing.
+    /// Opens the segment files, leaves out the leftovers, and determines where gaps are allowed. Writes nothing.
     pub(super) fn list(
         disk: &Arc<dyn Disk>,
         dir: &Arc<GuardedDir>,
         config: &LogConfig,
-    ) -> Result<Found, LogError> {
+        opening: &Opening,
+        recovery_point: Offset,
+    ) -> Result<(Found, Stale), LogError> {
         let mode = if dir.is_read_only() { OpenMode::Read } else { OpenMode::ReadWrite };
         let mut segments = Vec::new();
         let mut extents = Vec::new();
@@ -300,17 +311,13 @@ impl Found {
             segment.aborted().has_files = with_aborts.contains(&segment.base);
         }
 
-        let extent = extents.into_iter().max_by_key(|extent| extent.first);
-        let cleaner = dir.with_file_name(CLEANER_CHECKPOINT);
-        dir.set_contiguous_from(match extent {
-            Some(extent) => extent.contiguous_from,
-
-            // Kafka's cleaner may have compacted this log, so a gap is allowed anywhere.
-            None if config.compact || disk.exists(&cleaner).at(DiskOp::List, &cleaner)? => NEVER,
-            None => Offset::ZERO,
-        });
-        dir.set_compacted_below(extent.map_or(Offset::ZERO, |extent| extent.compacted_below));
-        Ok(Found { segments, extent, saved_start: starts.into_iter().min() })
+        allow_gaps(&**disk, dir, config, extents.iter().copied().reduce(Extent::allowing_gaps_of))?;
+        let listing = Listing { segments, extents, starts };
+        let (found, stale) = listing.separate(&**disk, dir, opening, recovery_point)?;
+        if found.extent.is_some() {
+            allow_gaps(&**disk, dir, config, found.extent)?;
+        }
+        Ok((found, stale))
     }
 
     /// Checks that nothing is missing between the log start and the base of segment `last`.
@@ -320,7 +327,7 @@ impl Found {
             first.check_gap(Place { position: 0, offset: extent.first.max(start) }, first.base)?;
         }
 
-        for pair in self.segments.windows(2).take(last) {
+        for pair in self.segments.windows(2).take(last).skip(self.chained) {
             let next_base = pair[1].base;
             if next_base > start {
                 pair[0].check_reaches(next_base)?;
@@ -489,6 +496,25 @@ impl Found {
     }
 }
 
+/// Sets where the segments of a log with this extent may have gaps.
+fn allow_gaps(
+    disk: &dyn Disk,
+    dir: &GuardedDir,
+    config: &LogConfig,
+    extent: Option<Extent>,
+) -> Result<(), LogError> {
+    let cleaner = dir.with_file_name(CLEANER_CHECKPOINT);
+    dir.set_contiguous_from(match extent {
+        Some(extent) => extent.contiguous_from,
+
+        // Kafka's cleaner may have compacted this log, so a gap is allowed anywhere.
+        None if config.compact || disk.exists(&cleaner).at(DiskOp::List, &cleaner)? => NEVER,
+        None => Offset::ZERO,
+    });
+    dir.set_compacted_below(extent.map_or(Offset::ZERO, |extent| extent.compacted_below));
+    Ok(())
+}
+
 /// Marks a segment as torn because it ends before the `next` begins. Below the recovery point that is damage.
 ///
 /// Kafka accepts such a gap, but only compaction leaves valid gaps, and compacted data is always synced.
@@ -540,11 +566,8 @@ fn load_and_check_active(newest: &Segment) -> Result<bool, LogError> {
     Ok(unless_damaged(checked)?.is_some())
 }
 
-/// Finishes an interrupted compaction. Then removes temporary files, files of deleted segments, and indexes
-/// without a segment.
-fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
-    super::swap::resolve(disk, dir)?;
-
+/// Removes temporary files, files of deleted segments, and indexes without a segment.
+fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
     let entries = disk.list(dir).at(DiskOp::List, dir)?;
     let names = || entries.iter().filter(|entry| entry.kind == EntryKind::File).map(|entry| &entry.name);
     let files: BTreeSet<_> = names().filter_map(|name| SegmentFile::parse(name)).collect();

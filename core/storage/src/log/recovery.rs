@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use minikafka_model::{LeaderEpoch, Offset};
 
-use super::Log;
 use super::read::each_header;
 use super::removal::Removal;
+use super::{Leftovers, Log};
 use crate::epoch_history::EpochHistory;
 use crate::error::LogError;
 use crate::segment::Segment;
@@ -76,6 +76,8 @@ pub struct RecoveryReport {
     pub scanned_bytes: u64,
     /// The truncated tail, if any.
     pub torn: Option<TornTail>,
+    /// The files that were no longer part of the log.
+    pub leftovers: Leftovers,
     /// Bytes removed because they predate a truncation and overlap a later segment.
     pub stale_bytes: u64,
     /// Why the epoch history was rebuilt from the batches, if it was.

@@ -100,12 +100,17 @@ impl Log {
         write_file(SegmentFile::Snapshot, snapshot)
     }
 
+    /// Whether a snapshot at this offset belongs to no segment.
+    pub(super) fn is_stray_snapshot(&self, at: Offset) -> bool {
+        self.segments.binary_search_by_key(&at, |segment| segment.base).is_err()
+    }
+
     /// Saves the current state under `offset`, and removes older snapshots that belong to no segment. Skipped
     /// if resources are lacking: the state can be replayed from the batches.
     pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
         // Makes the next sync of the log include the directory.
         self.names_changed += 1;
-        let is_stray = |at| self.segments.binary_search_by_key(&at, |segment| segment.base).is_err();
+        let is_stray = |at| self.is_stray_snapshot(at);
         let mut written = self.write_producers(&self.producers, offset, Durability::Cached);
 
         // This lists the directory. If every roll did, rolls would get slower with each segment.

@@ -4,7 +4,7 @@
 //! if the log has since been truncated below its start, hide the records that took their offsets. This file
 //! changes together with the log, so it takes precedence.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use minikafka_model::Offset;
 
@@ -19,14 +19,14 @@ pub(super) fn parse(name: &str) -> Option<Offset> {
     name.strip_prefix(PREFIX)?.parse().ok().filter(|offset| *offset >= 0).map(Offset)
 }
 
+pub(super) fn path(dir: &Path, start: Offset) -> PathBuf {
+    dir.join(format!("{PREFIX}{start}"))
+}
+
 impl Log {
     /// Records every later change of the log start. The metadata log has its snapshot for that.
     pub(crate) fn enable_start_file(&mut self) {
         self.start_file_enabled = true;
-    }
-
-    fn start_path(&self, start: Offset) -> PathBuf {
-        self.dir.join(format!("{PREFIX}{start}"))
     }
 
     /// Renames or creates the start file. The change is durable with the next sync of the directory.
@@ -35,8 +35,8 @@ impl Log {
             return Ok(());
         }
 
-        let old_path = self.saved_start.map(|old| self.start_path(old));
-        rename_or_create(&*self.disk, old_path.as_deref(), &self.start_path(start))?;
+        let old_path = self.saved_start.map(|old| path(&self.dir, old));
+        rename_or_create(&*self.disk, old_path.as_deref(), &path(&self.dir, start))?;
         self.saved_start = Some(start);
         self.names_changed += 1;
         Ok(())

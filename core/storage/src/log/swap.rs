@@ -20,9 +20,11 @@ use std::sync::Arc;
 use minikafka_model::Offset;
 
 use super::removal::{Removal, remove, retire, segment_files};
-use super::{Extent, Log};
+use super::torn_tail::unused_path;
+use super::{Extent, Leftovers, Log};
 use crate::disk::{DirEntry, Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, unless_damaged};
+use crate::guarded_dir::GuardedDir;
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 use crate::segment::walk::{HeaderWalk, NEVER, Place};
@@ -72,11 +74,21 @@ impl Log {
 
 /// Cleans up after an interrupted compaction: deletes the incomplete copies, and puts the complete ones in
 /// place of their segments.
-pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
-    let entries = disk.list(dir).at(DiskOp::List, dir)?;
+pub(super) fn resolve(
+    disk: &Arc<dyn Disk>,
+    dir: &Arc<GuardedDir>,
+    is_clean: bool,
+    leftovers: &mut Leftovers,
+) -> Result<(), LogError> {
+    let mut entries = disk.list(dir).at(DiskOp::List, dir)?;
     if !entries.iter().any(|entry| is_copy(&entry.name)) {
         return Ok(());
     }
+    if is_clean {
+        set_own_copies_aside(disk, dir, &entries, leftovers)?;
+        entries = disk.list(dir).at(DiskOp::List, dir)?;
+    }
+    let disk = &**disk;
 
     let finished = finished_copies(&entries);
     for entry in &entries {
@@ -93,6 +105,27 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
         finish_swap(disk, dir, &entries, base)?;
     }
     disk.sync_dir(dir).at(DiskOp::SyncDir, dir)
+}
+
+/// This cleaner finishes each replacement before a clean shutdown, so its `.swap` file is then a leftover. It
+/// would overwrite a later compaction. Kafka's cleaner does not raise the extent's bound on gaps.
+fn set_own_copies_aside(
+    disk: &Arc<dyn Disk>,
+    dir: &Arc<GuardedDir>,
+    entries: &[DirEntry],
+    leftovers: &mut Leftovers,
+) -> Result<(), LogError> {
+    let extents = entries.iter().filter_map(|entry| Extent::parse(&entry.name));
+    let compacted_below = extents.map(|extent| extent.compacted_below).max();
+
+    for base in finished_copies(entries).into_iter().filter(|base| Some(*base) < compacted_below) {
+        let path = swap_path(dir, base, SegmentFile::Log);
+        let file = disk.open(&path, OpenMode::Read).at(DiskOp::Open, &path)?;
+        let kept = unused_path(&Segment::new(disk, dir, base, file, 0, 0, None), base)?;
+        disk.rename(&path, &kept).at(DiskOp::Rename, &path)?;
+        leftovers.kept.push(kept);
+    }
+    Ok(())
 }
 
 fn is_copy(name: &str) -> bool {

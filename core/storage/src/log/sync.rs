@@ -139,6 +139,7 @@ impl Log {
         }
         self.recovery_point = self.recovery_point.max(synced.upto.min(self.end));
         self.unsynced_records = self.unsynced_records.saturating_sub(synced.records);
+        self.forget_synced_endings();
     }
 
     /// Syncs up to the log end in place: for a log whose owner waits for it anyway (the metadata log).

@@ -123,7 +123,7 @@ fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError
 }
 
 /// `OFFSET.N.torn`, where N counts how often the log was cut at this offset.
-fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, LogError> {
+pub(super) fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, LogError> {
     let mut number = 0_u64;
     loop {
         let path = segment.dir.join(format!("{:020}.{number}.torn", offset.0));

@@ -13,7 +13,54 @@ use crate::error::LogError;
 use crate::producer::UnstableTransaction;
 use crate::segment::Segment;
 
+/// A transaction whose marker is not in the segment of its first record.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ending {
+    first_offset: Offset,
+    marker: Offset,
+}
+
 impl Log {
+    /// The first offset of the oldest transaction that began in a closed segment and whose marker is not
+    /// synced. Compaction may not rely on its outcome until [`SyncUpto::End`](super::SyncUpto::End):
+    ///
+    /// 1. A transaction writes `k=new`, its segment is closed and synced, and it commits.
+    /// 2. The cleaner removes `k=old`.
+    /// 3. A power loss takes the marker, the transaction is aborted, and `k` has no value.
+    pub fn oldest_unsynced_transaction(&self) -> Option<Offset> {
+        // A truncation may have shortened the log since.
+        let last = Offset(self.end.0 - 1);
+        let endings =
+            self.unsynced_endings.iter().filter(|ending| ending.marker.min(last) >= self.recovery_point);
+        endings.map(|ending| ending.first_offset).min()
+    }
+
+    /// Takes note of a batch that is about to enter the producer state, if it is such a marker.
+    pub(super) fn note_ending(&mut self, batch: &BatchHeader) {
+        if batch.is_control()
+            && let Some(producer) = batch.producer_id.and_then(|id| self.producers.entries().get(&id))
+            && let Some(first_offset) = producer.transaction_start.filter(|first| *first < self.newest().base)
+        {
+            self.unsynced_endings.push(Ending { first_offset, marker: batch.base_offset });
+        }
+    }
+
+    /// The same for the markers that a crashed process has written and not synced. Any of the batches above the
+    /// recovery point may be one.
+    pub(super) fn note_recovered_endings(&mut self) {
+        if self.recovery_point < self.end
+            && let Some(oldest) = self.oldest_unstable_transaction(self.recovery_point)
+        {
+            self.unsynced_endings
+                .push(Ending { first_offset: oldest.first_offset, marker: Offset(self.end.0 - 1) });
+        }
+    }
+
+    pub(super) fn forget_synced_endings(&mut self) {
+        let is_all_synced = self.recovery_point == self.end;
+        self.unsynced_endings.retain(|ending| !is_all_synced && ending.marker >= self.recovery_point);
+    }
+
     /// The oldest transaction that is open or whose marker is not below the high watermark.
     pub fn oldest_unstable_transaction(&self, high_watermark: Offset) -> Option<UnstableTransaction> {
         self.producers.transactions.oldest_unstable(high_watermark)

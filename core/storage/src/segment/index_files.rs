@@ -96,6 +96,31 @@ impl Segment {
         Ok(offsets_from_bytes(&bytes).unwrap_or_default().pop())
     }
 
+    /// The greatest entry of the offset index file that is not above `relative`, without loading the rest.
+    pub(super) fn stored_offset_before(&self, relative: u32) -> Result<Option<OffsetEntry>, LogError> {
+        let path = SegmentFile::Index.path(&self.dir, self.base);
+        let file = match self.disk.open(&path, OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.at(DiskOp::Open, &path)?,
+        };
+
+        let mut found = None;
+        let mut range = 0..file.size().at(DiskOp::Read, &path)? / OFFSET_ENTRY_BYTES as u64;
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            let bytes = file.read_bytes_at(middle * OFFSET_ENTRY_BYTES as u64, OFFSET_ENTRY_BYTES);
+            match offsets_from_bytes(&bytes.at(DiskOp::Read, &path)?).unwrap_or_default().pop() {
+                // A preallocated index ends in zeros.
+                Some(entry) if entry.position > 0 && entry.relative <= relative => {
+                    found = Some(entry);
+                    range.start = middle + 1;
+                }
+                _ => range.end = middle,
+            }
+        }
+        Ok(found)
+    }
+
     /// The indexes in the files, or `None` if they cannot be used.
     pub(crate) fn load(&self) -> Result<Option<Indexes>, LogError> {
         let times =

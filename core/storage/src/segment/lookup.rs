@@ -87,6 +87,34 @@ impl Segment {
         }
     }
 
+    /// Like [`Segment::locate`], for one lookup at start-up. It neither loads nor rebuilds the indexes.
+    pub(crate) fn locate_unloaded(&self, offset: Offset) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        let offsets = Vec::from_iter(self.stored_offset_before(self.relative(offset))?);
+        match unless_damaged(self.locate_with(&Indexes { offsets, ..Indexes::default() }, offset))? {
+            Some(found) => Ok(found),
+            None => self.locate_with(&Indexes::default(), offset),
+        }
+    }
+
+    /// The offset after the last batch. It neither loads nor rebuilds the indexes, and takes a few small reads
+    /// if the segment was closed.
+    pub(crate) fn stored_end(&self) -> Result<Offset, LogError> {
+        let from = unless_damaged(self.place_of_entry(self.last_stored_offset()?))?;
+        let mut walk = self.headers_from(from.unwrap_or(self.start()));
+        let mut last = None;
+        while let Some(batch) = walk.next()? {
+            last = Some(batch);
+        }
+
+        // No later batch confirms the offsets of the last one, so its checksum must if its count does not.
+        if let Some((position, header)) = last
+            && header.last_offset_delta != header.count - 1
+        {
+            self.read_batch(Place::of(position, &header), header.size)?;
+        }
+        Ok(walk.place().offset)
+    }
+
     /// The offset after the last batch before `position`, where a batch starts or the segment ends.
     pub(crate) fn offset_at(&self, position: u64) -> Result<Offset, LogError> {
         self.lookup(|indexes| {

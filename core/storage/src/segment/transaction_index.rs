@@ -8,14 +8,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use minikafka_model::Offset;
+use minikafka_model::batch::Marker;
 use minikafka_model::checksum::{crc32c, crc32c_append};
 
 use super::Segment;
 use super::names::SegmentFile;
+use super::walk::Place;
 use crate::aborted::{AbortedTransaction, ENTRY_BYTES, encode};
 use crate::checkpoint::read_derived;
 use crate::disk::{File, OpenMode};
-use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
 
 #[derive(Debug, Default)]
 pub(crate) struct TransactionIndex {
@@ -82,9 +84,25 @@ impl Segment {
         if stored != checksum.to_be_bytes() || entries.last().is_none_or(|it| it.last_offset >= end) {
             return Ok(false);
         }
+        if let Some(last) = entries.last()
+            && unless_damaged(self.has_marker(last))? == Some(false)
+        {
+            return Ok(false);
+        }
         index.written = Some((entries.len(), checksum));
         index.entries = entries;
         Ok(true)
+    }
+
+    /// Whether the segment has the ABORT marker of an entry. A segment without aborts has no index files, so a
+    /// copy of the directory may have kept those from before a compaction or a truncation.
+    fn has_marker(&self, entry: &AbortedTransaction) -> Result<bool, LogError> {
+        let Some((position, header)) = self.locate_unloaded(entry.last_offset)? else { return Ok(false) };
+        if !header.is_control() || header.base_offset != entry.last_offset {
+            return Ok(false);
+        }
+        let marker = Marker::parse(&self.read_batch(Place::of(position, &header), header.size)?);
+        Ok(marker.is_some_and(|marker| marker.producer == entry.producer && !marker.commit))
     }
 
     /// Brings `N.txnindex` up to date if resources allow, without syncing it.

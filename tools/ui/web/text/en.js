@@ -485,6 +485,7 @@ export const en = {
   "event.isr_expand": "Larger ISR proposed",
   "event.isr_refused": "ISR change rejected",
   "event.isr_shrink": "Smaller ISR proposed",
+  "event.leftovers_found": "Leftover files found",
   "event.log_compacted": "Log compacted",
   "event.log_directory_offline": "Log directory offline",
   "event.log_dirs_offline": "Log directories lost",

@@ -28,20 +28,21 @@ pub struct Candidate {
     /// The time from which new delete horizons and the maximum lag count.
     pub(super) latest_time: WallMs,
     pub(super) high_watermark: Offset,
+    last_stable: Offset,
     /// See [`Candidate::keep_markers()`].
     pub(super) keep_markers: bool,
     /// The transactions that may still commit or abort.
     pub(super) undecided: Undecided,
     /// See [`Candidate::make_urgent`].
     is_urgent: bool,
-    recovery_point: Offset,
+    pub(super) recovery_point: Offset,
     /// How far earlier rounds have compacted the log.
     cleaned: Cleaned,
     /// The end of the last round, if another would leave out the same transactions.
     last_round_end: Option<Offset>,
 }
 
-/// What the last round covered. An urgent round can end beyond the first dirty offset.
+/// What the last round covered. It ends beyond the first dirty offset if it has left out a transaction.
 #[derive(Debug)]
 pub(in crate::log) struct LastRound {
     pub(super) undecided: Undecided,
@@ -94,7 +95,7 @@ impl Log {
         let compacted = self.compacted_below();
         let has_compacted_data = self.start < compacted;
         // If the leader did the compaction, the superseding records may reach up to its high watermark at the
-        // time of the fetch, which is `superseding_below`.
+        // time of the fetch, which is `superseding_below`. So may the markers that a round has relied on.
         let superseding_end = compacted.max(self.superseding_below.min(high_watermark));
         has_compacted_data && to < superseding_end
     }
@@ -124,10 +125,12 @@ impl Log {
         now: WallMs,
     ) -> Candidate {
         let Log { recovery_point, cleaned, .. } = *self;
-        let is_all_committed = high_watermark == self.end;
+        let last_stable = self.last_stable_offset(high_watermark);
+        let unsynced = self.oldest_unsynced_transaction();
+        let are_markers_final = high_watermark == self.end && unsynced.is_none();
         let undecided = Undecided {
-            last_stable: self.last_stable_offset(high_watermark),
-            open: if is_all_committed { Some(self.producers.transactions.open().collect()) } else { None },
+            last_stable: unsynced.map_or(last_stable, |first| last_stable.min(first.max(self.start))),
+            open: if are_markers_final { Some(self.producers.transactions.open().collect()) } else { None },
         };
         let last_round_end = match &self.last_round {
             Some(round) if round.undecided == undecided => Some(round.end),
@@ -140,6 +143,7 @@ impl Log {
             now,
             latest_time: now,
             high_watermark,
+            last_stable,
             keep_markers: false,
             is_urgent: false,
             undecided,
@@ -182,8 +186,8 @@ impl Candidate {
     /// Collects the closed segments that may be compacted, and decides whether a round is due.
     fn into_backlog(self) -> Result<Backlog, LogError> {
         // A record may supersede another only if no abort, truncation (KAFKA-13194) or power loss can remove
-        // it.
-        let decided_end = if self.is_urgent { self.high_watermark } else { self.undecided.last_stable };
+        // it. A round leaves out the transactions below this limit whose markers they can remove.
+        let decided_end = if self.is_urgent { self.high_watermark } else { self.last_stable };
         let limit = self.recovery_point.min(decided_end);
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);

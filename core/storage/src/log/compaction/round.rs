@@ -153,8 +153,12 @@ impl Log {
             Phase::AllowGaps => {
                 let compacted_below =
                     self.compacted_below().max(round.end_offset()).max(round.rules.mapped_batches_end);
-                self.modify(|log| log.save_extent(Extent { compacted_below, ..log.current_extent() }))?;
+                let superseding_below =
+                    self.superseding_below.max(round.rules.later_markers_end().unwrap_or(Offset::ZERO));
+                let extent = Extent { compacted_below, superseding_below, ..self.current_extent() };
+                self.modify(|log| log.save_extent(extent))?;
                 self.dir.set_compacted_below(compacted_below);
+                self.superseding_below = superseding_below;
                 Phase::Start
             }
             // Retention has deleted a source meanwhile, so the copy is abandoned.

@@ -27,6 +27,8 @@ pub(super) struct Rules {
     pub(super) next_horizon: Option<WallMs>,
     /// The end of the last batch that is mapped, even if only in part.
     pub(super) mapped_batches_end: Offset,
+    /// The producers whose last mapped transaction is decided by a marker above the mapped batches.
+    decided_later: BTreeSet<ProducerId>,
     /// The decompressed size of all batches processed.
     pub(super) decoded_bytes: u64,
     /// Which batches were aborted, and which markers still end records.
@@ -38,6 +40,7 @@ pub(super) struct Rules {
     /// Earlier rounds have compacted the log below this offset.
     first_dirty: Offset,
     high_watermark: Offset,
+    recovery_point: Offset,
     /// Delete horizons up to this time have passed.
     now: WallMs,
     /// The delete horizon for the tombstones that this round sees first.
@@ -51,7 +54,7 @@ pub(super) struct Rules {
 #[derive(Debug, Clone, Copy)]
 struct CurrentEpoch {
     epoch: ProducerEpoch,
-    /// Whether only transaction markers carry this epoch.
+    /// Whether only transaction markers carry this epoch, apart from batches that may still be truncated.
     only_in_markers: bool,
 }
 
@@ -69,9 +72,11 @@ impl Rules {
             mapped_end: backlog.first_dirty,
             next_horizon: None,
             mapped_batches_end: backlog.first_dirty,
+            decided_later: BTreeSet::new(),
             decoded_bytes: 0,
             first_dirty: backlog.first_dirty,
             high_watermark: candidate.high_watermark,
+            recovery_point: candidate.recovery_point,
             now: candidate.now,
             new_horizon: WallMs(candidate.latest_time.0.saturating_add(candidate.config.delete_retention_ms)),
             windows: windows.collect(),
@@ -79,7 +84,10 @@ impl Rules {
                 .entries()
                 .iter()
                 .map(|(id, entry)| {
-                    (*id, CurrentEpoch { epoch: entry.epoch, only_in_markers: entry.batches.is_empty() })
+                    // A full window may have dropped committed batches of this epoch.
+                    let only_in_markers = entry.batches.len() < WINDOW
+                        && entry.batches.iter().all(|batch| batch.last_offset >= candidate.high_watermark);
+                    (*id, CurrentEpoch { epoch: entry.epoch, only_in_markers })
                 })
                 .collect(),
             transactions: backlog.transactions(),
@@ -97,6 +105,14 @@ impl Rules {
             window.insert(header.last_offset());
             if window.len() > WINDOW {
                 window.pop_first();
+            }
+        }
+
+        if let Some(producer) = header.producer_id.filter(|_| header.is_transactional()) {
+            if header.is_control() {
+                self.decided_later.remove(&producer);
+            } else if !self.undecided.contains(header) {
+                self.decided_later.insert(producer);
             }
         }
 
@@ -120,6 +136,12 @@ impl Rules {
         }
         self.mapped_end = header.next_offset();
         Ok(true)
+    }
+
+    /// If the round relies on markers above the mapped batches, an offset that they lie below. An unclean
+    /// election may still truncate them, and then undoes the round like the loss of a superseding record.
+    pub(super) fn later_markers_end(&self) -> Option<Offset> {
+        if self.decided_later.is_empty() { None } else { Some(self.high_watermark.min(self.recovery_point)) }
     }
 
     /// Returns what is left of a batch. Also notes the earliest delete horizon and the markers that are

@@ -10,10 +10,10 @@ use crate::aborted::AbortedTransaction;
 /// The transactions that may still commit or abort. Their records supersede nothing, and stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Undecided {
-    /// The last stable offset. Every transaction that began below it is decided.
+    /// Every transaction that began below this offset is decided, by a marker that is committed and synced.
     pub(super) last_stable: Offset,
-    /// The first offset of each open transaction. `None` if the log ends above the high watermark, because a
-    /// truncation could then remove a marker and open its transaction again.
+    /// The first offset of each open transaction. `None` if a truncation or a power loss could remove a
+    /// marker, and so open its transaction again.
     pub(super) open: Option<BTreeMap<ProducerId, Offset>>,
 }
 

@@ -295,3 +295,27 @@ fn a_finished_compaction_takes_the_place_of_its_segments() {
     assert_eq!((log.segment_count(), log.end_offset()), (1, Offset(21)));
     assert_eq!(offsets(&read_all(&log)), [18]);
 }
+
+#[test]
+fn the_records_after_the_damage_are_counted_as_far_as_they_are_known() {
+    let (disk, written) = closed();
+    let count = |damage: &dyn Fn(&SimDisk)| {
+        let disk = disk.copy();
+        damage(&disk);
+        let error = open_with(&disk, small(), clean(21)).unwrap_err();
+        let LogError::Damaged { damage, .. } = error else { panic!("{error}") };
+        let disk: Arc<dyn Disk> = Arc::new(disk);
+        let log = Log::open_damaged(&disk, Path::new(DIR), small(), clean(21)).unwrap();
+        log.records_after_damage(damage.offset, Offset(21))
+    };
+    let cut = |base, batches: usize| {
+        let bytes = (batches * written[0].len() + 5) as u64;
+        move |disk: &SimDisk| disk.cut_file(&log_file(base), bytes).unwrap()
+    };
+
+    assert_eq!(count(&cut(0, 2)), "up to 15 records follow the damage (offsets 6 to 20)");
+    assert_eq!(
+        count(&cut(RECOVERY_POINT, 1)),
+        "no readable record follows the damage, but the log had reached offset 21, so a cut gives up at least 6 offsets"
+    );
+}

@@ -21,6 +21,7 @@ mod eviction;
 mod exhaustion;
 mod faults;
 mod idempotence;
+mod leftovers;
 mod model;
 mod recovery;
 mod retention;

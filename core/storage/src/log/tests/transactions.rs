@@ -367,6 +367,85 @@ fn an_urgent_round_trusts_no_marker_above_the_high_watermark() {
     assert_eq!(seen(&log), (7, vec![0, 4]));
 }
 
+/// Runs the rounds that are due, at times that let every delete horizon pass.
+fn compact_if_due(log: &mut Log, is_urgent: bool) {
+    for ms in [0, 1000, 2000, 3000] {
+        let mut candidate = log.compaction_candidate(EAGER, log.end_offset(), after(ms));
+        if is_urgent {
+            candidate.make_urgent();
+        }
+        let backlog = candidate.assess().unwrap();
+        if backlog.due {
+            let round = log.start_round(backlog, 4096, 0);
+            finish(log, round).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_marker_that_a_power_loss_can_take_decides_nothing() {
+    // Producer 2 hides the transaction of producer 1 from the last stable offset.
+    let synced = "0a 0b 0c | 2d 1a 1B 0c |";
+    for (unsynced, retried, expected) in [
+        ("1+ 2+", "1- 2-", vec![0, 1, 6]),
+        ("2+ 1+", "1- 2-", vec![0, 1, 6]),
+        ("1- 2-", "1+ 2+", vec![0, 1, 3, 4, 5, 6]),
+    ] {
+        for (is_urgent, is_restarted) in [(false, false), (true, false), (false, true), (true, true)] {
+            let (disk, mut log) = log_of(synced);
+            write(&mut log, unsynced).unwrap();
+            log.forget_stable_transactions(log.end_offset());
+            if is_restarted {
+                disk.process_crash();
+                log = reopen(&disk, unclean(7));
+            }
+            compact_if_due(&mut log, is_urgent);
+
+            disk.power_loss(Unsynced::Lost);
+            let mut log = reopen(&disk, unclean(7));
+            write(&mut log, retried).unwrap();
+            // The round has not waited for the markers to remove offset 2, on which they have no bearing.
+            assert_eq!(seen(&log).1, expected, "{unsynced}, urgent: {is_urgent}, restarted: {is_restarted}");
+        }
+    }
+}
+
+#[test]
+fn a_sync_of_the_marker_lets_compaction_go_on_under_steady_writes() {
+    let (_, mut log) = log_of("0a 1a |");
+    write(&mut log, "1+").unwrap();
+    assert_eq!(log.oldest_unsynced_transaction(), Some(Offset(1)));
+
+    let plan = log.sync_plan(SyncUpto::End).unwrap();
+    write(&mut log, "1b 1+").unwrap();
+    log.synced(plan.run().unwrap());
+    compact_if_due(&mut log, false);
+    assert_eq!(seen(&log).1, [1, 3]);
+}
+
+#[test]
+fn truncating_a_marker_that_a_round_has_relied_on_loses_keys() {
+    for (script, loses_keys) in [("0a 1a | 0b 1+", true), ("0a 1a 1+ | 0b", false)] {
+        let (disk, mut log) = log_of(script);
+        log.sync().unwrap();
+        compact_if_due(&mut log, false);
+        for log in [log, reopen(&disk.copy(), unclean(4))] {
+            assert_eq!(log.truncation_loses_keys(Offset(3), Offset(4)), loses_keys, "{script}");
+        }
+    }
+}
+
+#[test]
+fn an_uncommitted_batch_does_not_replace_the_marker_that_fences() {
+    let (_, mut log) = log_of("1+ 0a | 1b");
+    for ms in [0, 1000, 2000] {
+        let backlog = log.compaction_candidate(EAGER, Offset(2), after(ms)).assess().unwrap();
+        let round = log.start_round(backlog, 4096, 0);
+        finish(&mut log, round).unwrap();
+    }
+    assert_eq!(markers(&log), [0]);
+}
+
 #[test]
 fn the_next_record_is_the_one_that_a_consumer_would_get() {
     for script in [INTERLEAVED, "1a 1+", "1a 1- | 2b 2- 2c", "0a | 1b 1-"] {
