@@ -205,7 +205,8 @@ impl Directory {
         let missing = |name| self.damaged(name, "the file is missing");
         let checkpoint = Checkpoint::read(&*self.disk, &self.config.directory)?;
         let meta = self.read_meta()?.ok_or_else(|| missing(META_PROPERTIES))?;
-        let scan = Scan::read(&*self.disk, &self.path(LOG_DIR))?;
+        let synced_end = checkpoint.as_ref().map_or(MetadataOffset::ZERO, |checkpoint| checkpoint.synced_end);
+        let scan = Scan::read_reaching(&*self.disk, &self.path(LOG_DIR), synced_end)?;
         let vote = match self.vote_file().read()? {
             // A voter saves a term before it appends an entry.
             None if scan.end() > MetadataOffset::ZERO => return Err(missing(VOTE_FILE)),

@@ -86,6 +86,28 @@ impl Scan {
         Scan::after(disk, dir, Snapshot::newest(disk, dir)?)
     }
 
+    /// Like [`Scan::read`], for a log that is known to reach `synced_end`. If it does not, the scan may have
+    /// begun in a segment that the log had deleted, and that an earlier pass of a copy has left inside the
+    /// current one. So the segments before it are tried too.
+    pub(crate) fn read_reaching(
+        disk: &dyn Disk,
+        dir: &Path,
+        synced_end: MetadataOffset,
+    ) -> Result<Scan, MetadataLogError> {
+        let scan = Scan::read(disk, dir)?;
+        if scan.end() >= synced_end {
+            return Ok(scan);
+        }
+
+        for skipped in 1..segment_bases(disk, dir)?.partition_point(|base| *base <= scan.start()) {
+            let other = Scan::skipping(disk, dir, scan.snapshot.clone(), skipped)?;
+            if other.end() >= synced_end && other.last_term() >= scan.last_term() {
+                return Ok(other);
+            }
+        }
+        Ok(scan)
+    }
+
     /// The most up-to-date log in a metadata directory, among the current one and those that were moved aside
     /// as damaged. A damaged snapshot is ignored, because segments that start at zero make up for it.
     pub(crate) fn salvage(disk: &dyn Disk, root: &Path) -> Result<Scan, MetadataLogError> {
@@ -116,14 +138,30 @@ impl Scan {
 
     /// Reads the entries that follow a snapshot.
     fn after(disk: &dyn Disk, dir: &Path, snapshot: Option<Snapshot>) -> Result<Scan, MetadataLogError> {
+        Scan::skipping(disk, dir, snapshot, 0)
+    }
+
+    /// The same without the last `skipped` of the segments that begin within the snapshot.
+    fn skipping(
+        disk: &dyn Disk,
+        dir: &Path,
+        snapshot: Option<Snapshot>,
+        skipped: usize,
+    ) -> Result<Scan, MetadataLogError> {
         let entries = Vec::new();
         let segments = Vec::new();
         let mut scan = Scan { dir: dir.to_owned(), snapshot, entries, defect: None, segments, covered: None };
 
         // The scan begins with the segment in which the snapshot ends.
         let bases = segment_bases(disk, dir)?;
-        let first = bases.partition_point(|base| *base <= scan.start()).saturating_sub(1);
+        let first = bases.partition_point(|base| *base <= scan.start()).saturating_sub(1 + skipped);
         for &base in &bases[first..] {
+            // A truncation has deleted this segment, and an earlier pass of a copy has kept it.
+            let is_left_over = !scan.segments.is_empty() && base < scan.end();
+            if is_left_over {
+                continue;
+            }
+
             let path = segment_path(dir, base);
             let bytes = files::read(disk, &path)?.unwrap_or_default();
 

@@ -1,6 +1,7 @@
 //! Engines on simulated disks: damage, crashes, exhausted resources and the feed.
 
 mod cluster;
+mod copies;
 mod damage;
 mod deposed;
 mod faults;
