@@ -18,7 +18,8 @@ pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const ARCHIVE_AGE_MS: i64 = 8 * 24 * 3_600_000;
 /// May have retention and unclean elections, and may be deleted and created again.
 pub(crate) const EVENTS: &str = "events";
-/// Transactions write to its two partitions. Keys are unique, so compaction keeps every committed record.
+/// Transactions write to its two partitions. Keys are unique until the history has been checked, so compaction
+/// keeps every committed record.
 pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const REPLICATION_FACTOR: usize = 3;
 

@@ -56,6 +56,8 @@ pub(crate) struct TransactionalWrite {
     pub(crate) at: TopicPartition,
     pub(crate) stamp: ProducerStamp,
     pub(crate) record: TransactionalRecord,
+    /// `None` for a key that no other record has.
+    pub(crate) key: Option<u8>,
     pub(crate) v2: bool,
 }
 

@@ -17,13 +17,15 @@
 //!   acknowledged offset goes back, no partition has two owners, and assignments end balanced.
 //! - 1000000 to 1999999: Transactional producers of both protocol versions commit, abort, abandon
 //!   transactions and are fenced. Checked: no aborted read, partial transaction, lost commit or hanging
-//!   transaction.
+//!   transaction. If the topics are compacted, the run ends with a power loss of all brokers. Checked: no key
+//!   loses its last value.
 //! - 2000000 to 2999999: A share group of three members. Checked: each record is settled, or delivered
 //!   exactly as often as the limit allows.
 //! - 3000000 to 3999999: Two more controllers. Voters change two at once, on a leader that is cut off, and
 //!   during elections.
 //! - From 4000000: The operator empties a broker's directory, or puts back a former one, an older copy of it
 //!   or one of all controllers. Several brokers start on wrong directories at once.
+//!   Nodes move to copies that were made in two passes.
 //!   The controllers found a second cluster, and get their disks back one by one. Some of these
 //!   seeds run transactions or a share group. Checked: no committed record is lost.
 

@@ -166,7 +166,8 @@ impl Broker {
         }
         let (mut builder, id) = (BatchBuilder::new(), write.record.to_bytes());
         builder.set_transactional();
-        builder.push(now.wall.0, Some(&id), Some(&id), &[]);
+        let key = if write.key.is_some() { write.key.as_slice() } else { &id };
+        builder.push(now.wall.0, Some(key), Some(&id), &[]);
         let bytes = builder.finish(CompressionType::None, Some(write.stamp)).expect("nothing is compressed");
         let batch =
             Batch::from_client(bytes).and_then(|it| it.check(&handle.settings.borrow().rules, now.wall));

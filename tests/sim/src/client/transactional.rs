@@ -18,6 +18,8 @@ use crate::message::{Message, Node, TransactionRequest, TransactionResult, Trans
 use crate::setup::ms;
 
 const TIMEOUT_MS: i32 = 2000;
+/// The number of keys after [`TransactionalProducer::overwrite_keys`].
+const KEYS: u64 = 6;
 
 #[derive(Clone, Copy)]
 enum Step {
@@ -35,6 +37,7 @@ pub(crate) struct TransactionalProducer {
     /// Set at the end of the run, when it must commit once more.
     pub(crate) finishing: bool,
     pub(crate) finished: bool,
+    overwrites_keys: bool,
     /// Whether it uses transaction version 2 (KIP-890).
     v2: bool,
     transactional_id: Arc<str>,
@@ -53,6 +56,7 @@ impl TransactionalProducer {
         TransactionalProducer {
             finishing: false,
             finished: false,
+            overwrites_keys: false,
             v2,
             transactional_id: Arc::default(),
             producer: Producer::new(-1, -1),
@@ -62,6 +66,11 @@ impl TransactionalProducer {
             steps: [Step::Rename, Step::Init].into(),
             call: None,
         }
+    }
+
+    /// Goes on after it has finished, with a few keys in place of unique ones.
+    pub(crate) fn overwrite_keys(&mut self) {
+        (self.finishing, self.finished, self.overwrites_keys) = (false, false, true);
     }
 
     pub(crate) fn step(&mut self, cx: &Context, image: &Image, input: &Input) {
@@ -138,10 +147,9 @@ impl TransactionalProducer {
                 let sequence = Sequence(*self.sequences.entry(at).or_default());
                 let stamp = ProducerStamp { id: producer.id, epoch: producer.epoch, sequence };
                 let transactional_id = Arc::clone(&transactional_id);
-                (
-                    at,
-                    TransactionRequest::Write(TransactionalWrite { transactional_id, at, stamp, record, v2 }),
-                )
+                let key = self.overwrites_keys.then(|| cx.range(0..KEYS) as u8);
+                let write = TransactionalWrite { transactional_id, at, stamp, record, key, v2 };
+                (at, TransactionRequest::Write(write))
             }
             Step::End { commit } => {
                 if commit {

@@ -152,7 +152,7 @@ impl Injector {
         files.into_iter().filter(|(path, size)| path.starts_with(&directory) && *size > 0).collect()
     }
 
-    fn damage_replica(&mut self, id: BrokerId) -> Checked<bool> {
+    pub(super) fn damage_replica(&mut self, id: BrokerId) -> Checked<bool> {
         let (node, running) = (Node::Broker(id), self.cx.chance(35));
         if !running {
             self.take_down(node)?;

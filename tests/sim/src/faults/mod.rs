@@ -15,6 +15,7 @@
 
 mod beyond_budget;
 mod careless;
+mod compacted_transactions;
 mod damage;
 mod full_disk;
 mod older_controllers;
@@ -25,6 +26,7 @@ mod second_cluster;
 mod slowness;
 mod transactions;
 mod transient;
+mod two_pass_copy;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,7 +108,8 @@ impl Injector {
             self.try_fault(cx.pick(&mix), max_pause)?;
         }
         self.recover()?;
-        self.finish()
+        self.finish()?;
+        self.cut_power_under_compacted_transactions()
     }
 
     /// Has each producer write a record. An idle one has no timer, so it would not make its final write.
@@ -158,6 +161,7 @@ impl Injector {
                 | Fault::WrongDirectoriesAfterFullStop
                 | Fault::WrongDirectoriesInRollingRestart
                 | Fault::SecondCluster
+                | Fault::CopiedInTwoPasses
                 | Fault::ControllersRestored => match self.cx.workload.restores {
                     true => (70, 12),
                     false => continue,
@@ -180,6 +184,7 @@ impl Injector {
                     true => (40, 3),
                     false => continue,
                 },
+                Fault::PowerLossUnderCompactedTransactions => continue,
                 Fault::VoterChange | Fault::VoterChangeDuringElection => {
                     match self.cx.workload.changes_voters {
                         true => (100, 10),
@@ -245,6 +250,8 @@ impl Injector {
                 self.start_on_wrong_directories(fault)
             }
             Fault::ControllersRestored => self.restore_older_controllers(),
+            Fault::CopiedInTwoPasses => self.copy_in_two_passes(),
+            Fault::PowerLossUnderCompactedTransactions => unreachable!("it follows the last check of a run"),
             Fault::SecondCluster => self.start_controllers_without_disks(),
             Fault::BrokersCutFromActiveController => Ok(self.cut_brokers_from_active_controller()),
             Fault::ControllerPowerLoss | Fault::ControllerDamage | Fault::ControllerWipe => {

@@ -31,6 +31,13 @@ impl Run {
         self.injector.replace_files(BrokerId(broker), &replacement)
     }
 
+    /// Runs `cp -a DIR/. FIRST_PASS` on a stopped broker, and gives it the result as its directory.
+    #[track_caller]
+    pub fn copy_again(&mut self, broker: i32, first_pass: &Backup) -> StepResult {
+        self.begin(format_args!("copy the directory of {broker} again"));
+        self.injector.finish_copy(Node::Broker(BrokerId(broker)), &first_pass.0)
+    }
+
     /// Gives a stopped broker another disk, or an empty one, and returns the one that it had.
     #[track_caller]
     pub fn swap_disk(&mut self, broker: i32, disk: Option<Backup>) -> Result<Backup, String> {

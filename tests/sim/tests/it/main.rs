@@ -10,4 +10,5 @@ mod seeds;
 mod slow_quorum;
 mod stalls;
 mod stragglers;
+mod two_pass_copies;
 mod wrong_directories;

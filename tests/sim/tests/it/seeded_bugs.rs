@@ -122,6 +122,11 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             "the later log has won",
         ),
         (LogManager::StaleMarkerRemovedBeforeCatchUp, restores::restore_after_a_tombstone_expired(), REVIVAL),
+        (
+            LogManager::FinishedRepairResumed,
+            crate::two_pass_copies::finished_repair(),
+            "until it takes writes",
+        ),
         (LogManager::HistoryOmitsSettings, restores::lost_setting(), "until a broker exits"),
         (LogManager::UnverifiedLogComparedByLength, restores::lost_election(), STALE_READ),
         (LogManager::UnverifiedLogSalvaged, restores::lost_election_with_a_late_follower(), STALE_READ),
