@@ -1,7 +1,7 @@
 //! Truncates a follower's log after a divergence (KIP-101, KIP-279) or OFFSET_OUT_OF_RANGE.
 
 use minikafka_model::{ErrorCode, Now, Offset, WallMs, seeded_bug};
-use minikafka_storage::{Log, LogError, Truncated};
+use minikafka_storage::{Cut, LogError, Truncated};
 
 use crate::damage::Severity;
 use crate::effect::Effect;
@@ -158,6 +158,9 @@ impl ReplicaState {
 
     /// Truncates the log and the epoch history, even if no record is removed (KAFKA-10706). An offset below
     /// the log start restarts the log there.
+    ///
+    /// The removed records are kept in `*.torn` files. This may be their last copy: the leader may have won an
+    /// unclean election, or the operator may have accepted a loss on the wrong replica.
     pub(crate) fn truncate_log(
         &mut self,
         to: Offset,
@@ -166,23 +169,17 @@ impl ReplicaState {
     ) -> Result<(), LogError> {
         let log_start = self.log.start_offset();
         let high_watermark = self.high_watermark;
-        let truncate = |log: &mut Log| {
-            if to < log_start {
-                log.truncate_fully_at(to, now)
-            } else if log.truncation_loses_keys(to, high_watermark) {
-                // An unclean election discards committed records, so the values that they superseded are
-                // current again. Compaction may have removed those here, so the whole log is fetched again.
-                log.truncate_fully_at(log_start, now)
-            } else {
-                log.truncate_to(to, now)
-            }
+        let restart_at = if to < log_start {
+            Some(to)
+        } else if self.log.truncation_loses_keys(to, high_watermark) {
+            // An unclean election discards committed records, so the values that they superseded are
+            // current again. Compaction may have removed those here, so the whole log is fetched again.
+            Some(log_start)
+        } else {
+            None
         };
 
-        // Committed records are saved in `*.torn` files. The operator may have accepted their loss on the
-        // wrong replica, so that this one has the last copy.
-        let cuts_committed = to.max(log_start) < high_watermark;
-        let truncated =
-            if cuts_committed { self.log.keep_truncated(to, truncate)? } else { truncate(&mut self.log)? };
+        let truncated = self.log.cut(Cut { to, restart_at, high_watermark }, now)?;
         schedule_cleanup(truncated, out);
         Ok(())
     }
@@ -206,7 +203,8 @@ impl ReplicaState {
         Ok(())
     }
 
-    /// Empties the log and restarts it at an offset below which the leader has deleted everything.
+    /// Empties the log and restarts it at an offset below which the leader has deleted everything. Nothing is
+    /// kept, because retention or DeleteRecords has asked every replica to delete those offsets.
     pub(crate) fn restart_log_at(
         &mut self,
         at: Offset,

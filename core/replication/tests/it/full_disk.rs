@@ -10,8 +10,8 @@ use minikafka_model::{
     TopicPartition, Uuid, WallMs,
 };
 use minikafka_replication::{
-    Brokers, Effect, FetchResponse, Fetched, LeaderBounds, Next, PartitionMetadata, Recovery, Replica,
-    ReplicaConfig,
+    Brokers, Divergence, Effect, FetchResponse, Fetched, LeaderBounds, Next, PartitionMetadata, Recovery,
+    Replica, ReplicaConfig,
 };
 use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk, SimFault, SimOp};
 
@@ -138,6 +138,31 @@ fn a_full_follower_adopts_the_log_start() {
         follower.disk.set_exhausted(Some(SimFault::NoSpace));
         follower.fetch(log_start);
         assert_eq!(follower.bounds(), (expected, 20, 20));
+    }
+}
+
+#[test]
+fn a_follower_keeps_a_tail_above_its_high_watermark_unless_its_disk_is_full() {
+    for is_full in [false, true] {
+        let Follower { disk, mut replica } = Follower::new();
+        let mut respond = |answer| {
+            let generation = replica.restart_fetch().expect("a follower").generation;
+            replica.fetched(NOW, Fetched { generation, answer }, &mut Vec::new());
+            replica.bounds().expect("online").log_end
+        };
+        respond(FetchResponse::Data {
+            records: vec![batch(20)],
+            high_watermark: Offset(20),
+            log_start: Offset(0),
+        });
+
+        // Enough for the truncation itself, which would otherwise use the broker's reserve.
+        disk.set_capacity(is_full.then(|| disk.used() + 50));
+        let log_end = respond(FetchResponse::Diverging(Divergence { epoch: EPOCH, end_offset: Offset(20) }));
+        assert_eq!(log_end, Offset(20));
+
+        let kept = disk.content(Path::new("/data/t-0/00000000000000000020.0.unconfirmed.torn")).ok();
+        assert_eq!(kept, (!is_full).then(|| batch(20).to_vec()));
     }
 }
 

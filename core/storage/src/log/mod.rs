@@ -9,6 +9,7 @@
 mod append;
 mod compaction;
 mod consumer_read;
+mod cut_tail;
 mod damaged;
 mod epoch_file;
 mod epoch_recovery;
@@ -36,6 +37,7 @@ mod truncate;
 pub use append::Appended;
 pub use compaction::{Backlog, Candidate, CompactionError, Round, RoundStats};
 pub use consumer_read::ReadStop;
+pub use cut_tail::Cut;
 pub use epoch_file::EpochCheckpoint;
 pub use leftovers::Leftovers;
 pub use open::Opening;
@@ -72,8 +74,8 @@ use extent::{Cleaned, Extent};
 /// The log of one replica.
 ///
 /// It is used behind the lock of its replica. Nothing here syncs a file but [`SyncPlan::run`],
-/// [`EpochCheckpoint::run`], [`Log::close`], a truncation that removes whole segments or goes below the
-/// recovery point, retention that must save producer state first, and an append that leaves a gap or
+/// [`EpochCheckpoint::run`], [`Log::close`], [`Log::cut`], a truncation that removes whole segments or goes
+/// below the recovery point, retention that must save producer state first, and an append that leaves a gap or
 /// reaches `flush.messages`.
 ///
 /// An operation that fails with [`LogError::is_resource_exhaustion`] leaves the log usable and can be

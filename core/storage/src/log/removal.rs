@@ -1,5 +1,6 @@
 //! Delayed deletion of files that are no longer part of a log.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,6 +13,9 @@ use crate::segment::names::{SegmentFile, deleted};
 /// In the order of their removal. See [`segment_files`].
 const SEGMENT_FILES: [SegmentFile; 4] =
     [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log];
+
+/// The new names of the files that leave a log but are kept, by their old names.
+pub(super) type NewNames = BTreeMap<PathBuf, PathBuf>;
 
 /// Renamed files to delete after `file.delete.delay.ms`. Any that remain are deleted at the next startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,7 +46,7 @@ impl Removal {
 
     /// Renames a file for later removal, or removes it at once if there is no space for the longer name.
     pub(super) fn take(&mut self, disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
-        match best_effort(mark_deleted(disk, path))? {
+        match best_effort(rename_if_present(disk, path, deleted(path)))? {
             Some(renamed) => self.paths.extend(renamed),
             None => remove(disk, path)?,
         }
@@ -77,18 +81,30 @@ pub(super) fn retire(
     files: &[PathBuf],
     commit: impl FnOnce(bool) -> Result<(), LogError>,
 ) -> Result<Removal, LogError> {
+    retire_keeping(segments, files, &NewNames::new(), commit)
+}
+
+/// Like [`retire`], but the `kept` files get their new names at once, so that no crash can delete them.
+pub(super) fn retire_keeping(
+    segments: &[Arc<Segment>],
+    files: &[PathBuf],
+    kept: &NewNames,
+    commit: impl FnOnce(bool) -> Result<(), LogError>,
+) -> Result<Removal, LogError> {
     let Segment { disk, dir, .. } = &*segments[0];
     segments.iter().for_each(|segment| segment.set_retired(true));
 
     let mut renamed = Vec::new();
     let outcome = files.iter().try_for_each(|path| {
-        if let Some(to) = mark_deleted(&**disk, path)? {
+        let to = kept.get(path).cloned().unwrap_or_else(|| deleted(path));
+        if let Some(to) = rename_if_present(&**disk, path, to)? {
             renamed.push((path, to));
         }
         Ok(())
     });
     let Err(error) = outcome.and_then(|()| commit(!renamed.is_empty())) else {
-        return Ok(Removal { paths: renamed.into_iter().map(|(_, to)| to).collect() });
+        let removed = renamed.into_iter().filter(|(path, _)| !kept.contains_key(*path));
+        return Ok(Removal { paths: removed.map(|(_, to)| to).collect() });
     };
 
     if error.is_resource_exhaustion() {
@@ -109,9 +125,8 @@ pub(super) fn segment_files(segment: &Segment) -> Vec<PathBuf> {
     SEGMENT_FILES.into_iter().chain(checksum).map(|kind| kind.path(&segment.dir, segment.base)).collect()
 }
 
-/// Renames a file for later removal. Returns its new path, or `None` if it does not exist.
-fn mark_deleted(disk: &dyn Disk, path: &Path) -> Result<Option<PathBuf>, LogError> {
-    let to = deleted(path);
+/// Returns the file's new path, or `None` if it does not exist.
+fn rename_if_present(disk: &dyn Disk, path: &Path, to: PathBuf) -> Result<Option<PathBuf>, LogError> {
     match disk.rename(path, &to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         renamed => renamed.at(DiskOp::Rename, path).map(|()| Some(to)),

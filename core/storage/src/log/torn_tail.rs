@@ -1,5 +1,5 @@
-//! Saves truncated data in `*.torn` files: the bytes that recovery removes, if there are batches among them,
-//! and the committed records that a follower removes.
+//! Saves the bytes that recovery removes in `*.torn` files, if there are batches among them. `cut_tail.rs`
+//! saves what a follower removes.
 //!
 //! Above the recovery point a power loss can leave any page unwritten, so a bad batch ends the log. A flipped
 //! bit looks the same, and then the batches after it may be the only copy of acknowledged records.
@@ -11,11 +11,9 @@ use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 
 use super::recovery::TornTail;
-use super::{Log, Truncated};
 use crate::disk::OpenMode;
 use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
-use crate::segment::names::deleted;
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// The position of the magic byte in a batch.
@@ -45,57 +43,6 @@ pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>
     }
     torn.kept.sort();
     Ok(())
-}
-
-impl Log {
-    /// Runs a truncation that removes the batches from `from` on, and saves those as `*.torn` files. Only one
-    /// segment is copied, and the later ones are renamed. What cannot be saved is dropped, because the log
-    /// must follow its leader.
-    ///
-    /// # Errors
-    /// Those of `truncate`.
-    pub fn keep_truncated(
-        &mut self,
-        from: Offset,
-        truncate: impl FnOnce(&mut Log) -> Result<Truncated, LogError>,
-    ) -> Result<Truncated, LogError> {
-        let segments = Arc::clone(&self.segments);
-        let (earlier, later) = segments.split_at(segments.partition_point(|segment| segment.base <= from));
-        let copied = earlier.last().and_then(|segment| copy_from(segment, from));
-
-        // After resource exhaustion the records are still in the log, and a retry makes its own copy.
-        let mut truncated = truncate(self).inspect_err(|error| {
-            if let Some(path) = &copied
-                && error.is_resource_exhaustion()
-            {
-                drop(self.disk.remove_file(path));
-            }
-        })?;
-
-        // The truncation has renamed the later segments for deletion. Take them back from its removal.
-        for segment in later.iter().filter(|segment| segment.size() > 0) {
-            let retired = deleted(&segment.path);
-            let Ok(torn_path) = unused_path(segment, segment.base) else { continue };
-            if self.disk.rename(&retired, &torn_path).is_ok() {
-                truncated.removal.paths.retain(|path| *path != retired);
-            }
-        }
-        best_effort(self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir))?;
-        Ok(truncated)
-    }
-}
-
-/// Copies a segment, from the batch that holds `offset` on, to a new `*.torn` file. Returns its path, or
-/// `None` if there is no such batch or the copy fails.
-fn copy_from(segment: &Segment, offset: Offset) -> Option<PathBuf> {
-    let Ok(Some((position, _))) = segment.locate(offset) else { return None };
-    let path = unused_path(segment, offset).ok()?;
-
-    if copy(segment, position, segment.size() - position, &path).is_err() {
-        drop(segment.disk.remove_file(&path));
-        return None;
-    }
-    Some(path)
 }
 
 /// Whether the bytes after the bad batch hold a plausible header. A record value may look like one, which
@@ -134,11 +81,12 @@ pub(super) fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, 
     }
 }
 
-/// Copies `bytes` bytes, from `position` to the end of the segment's file, to a new file and syncs it.
-fn copy(segment: &Segment, position: u64, bytes: u64, path: &Path) -> Result<(), LogError> {
+/// Copies `bytes` bytes of the segment's file, from `position` on, to a new file and syncs it.
+pub(super) fn copy(segment: &Segment, position: u64, bytes: u64, path: &Path) -> Result<(), LogError> {
     let file = segment.disk.open(path, OpenMode::Create).at(DiskOp::Create, path)?;
     for copied in (0..bytes).step_by(CHUNK_BYTES) {
-        let chunk = segment.log.read_bytes_at(position + copied, CHUNK_BYTES);
+        let length = (bytes - copied).min(CHUNK_BYTES as u64) as usize;
+        let chunk = segment.log.read_bytes_at(position + copied, length);
         file.write_at(&chunk.at(DiskOp::Read, &segment.path)?, copied).at(DiskOp::Write, path)?;
     }
     file.sync().at(DiskOp::Write, path)

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use minikafka_model::{Offset, WallMs};
 
-use super::removal::{Removal, remove, retire, segment_files};
+use super::removal::{NewNames, Removal, remove, retire_keeping, segment_files};
 use super::{Cleaned, EpochCheckpoint, Log};
 use crate::checkpoint::{FileWrite, entries, malformed, numbered, read_text};
 use crate::disk::Disk;
@@ -68,6 +68,16 @@ impl Log {
     /// # Errors
     /// A disk operation fails or the log is damaged. After resource exhaustion no record was removed.
     pub fn truncate_to(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
+        self.truncate_keeping(to, &NewNames::new(), now)
+    }
+
+    /// Like [`Log::truncate_to`], but the `kept` segments are renamed instead of removed.
+    pub(super) fn truncate_keeping(
+        &mut self,
+        to: Offset,
+        kept: &NewNames,
+        now: WallMs,
+    ) -> Result<Truncated, LogError> {
         self.check_online()?;
         if to >= self.end {
             let from = self.end;
@@ -76,9 +86,9 @@ impl Log {
             return Ok(Truncated { from, end, bytes: 0, removal: Removal::default(), epochs });
         }
         if to < self.first_segment() {
-            return self.truncate_fully_at(to, now);
+            return self.restart_keeping(to, kept, now);
         }
-        self.modify(|log| log.truncate_in_segment(to, now))
+        self.modify(|log| log.truncate_in_segment(to, kept, now))
     }
 
     /// Drops epochs that began at the log end and have no record: of a leader that wrote nothing, or of a
@@ -92,7 +102,12 @@ impl Log {
     }
 
     /// Shortens the segment that holds `to`, and removes all later ones.
-    fn truncate_in_segment(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
+    fn truncate_in_segment(
+        &mut self,
+        to: Offset,
+        kept: &NewNames,
+        now: WallMs,
+    ) -> Result<Truncated, LogError> {
         let from = self.end;
         let size = self.size();
         let keep = self.segments.partition_point(|segment| segment.base <= to);
@@ -119,7 +134,7 @@ impl Log {
         self.note_truncation(end)?;
         self.recovery_point = self.recovery_point.min(end);
 
-        let removal = self.replace_segments(keep - 1, &files, || {
+        let removal = self.replace_segments(keep - 1, &files, kept, || {
             // Outdated entries must not survive if the index files cannot be rewritten.
             for kind in SegmentFile::INDEXES {
                 remove(&*segment.disk, &kind.path(&segment.dir, segment.base))?;
@@ -147,11 +162,21 @@ impl Log {
     /// # Errors
     /// A disk operation fails or the log is damaged. After resource exhaustion no record was removed.
     pub fn truncate_fully_at(&mut self, at: Offset, now: WallMs) -> Result<Truncated, LogError> {
-        self.modify(|log| log.drop_all(at, now))
+        self.restart_keeping(at, &NewNames::new(), now)
+    }
+
+    /// Like [`Log::truncate_fully_at`], but the `kept` segments are renamed instead of removed.
+    pub(super) fn restart_keeping(
+        &mut self,
+        at: Offset,
+        kept: &NewNames,
+        now: WallMs,
+    ) -> Result<Truncated, LogError> {
+        self.modify(|log| log.drop_all(at, kept, now))
     }
 
     /// Replaces all segments with an empty one at `at`, and forgets the producers, epochs and compaction.
-    fn drop_all(&mut self, at: Offset, now: WallMs) -> Result<Truncated, LogError> {
+    fn drop_all(&mut self, at: Offset, kept: &NewNames, now: WallMs) -> Result<Truncated, LogError> {
         let from = self.end;
         let bytes = self.size();
         let mut files: Vec<PathBuf> = self.extent.iter().map(|extent| extent.path(&self.dir)).collect();
@@ -169,7 +194,7 @@ impl Log {
         // Until the new segment has its name, a crash leaves an empty directory: a log that ends at 0.
         self.note_truncation(Offset::ZERO)?;
         self.recovery_point = Offset::ZERO;
-        let removal = self.replace_segments(0, &files, || {
+        let removal = self.replace_segments(0, &files, kept, || {
             segment.disk.rename(&temporary, &segment.path).at(DiskOp::Rename, &segment.path)
         })?;
 
@@ -222,16 +247,17 @@ impl Log {
 
     /// Invalidates the readers, retires the segments from index `from` on, and renames `files` for deletion.
     /// Once the renames are durable it runs `commit`, the step that cannot be undone. After resource
-    /// exhaustion, [`retire`] restores the files.
+    /// exhaustion, [`retire_keeping`] restores the files.
     fn replace_segments(
         &mut self,
         from: usize,
         files: &[PathBuf],
+        kept: &NewNames,
         commit: impl FnOnce() -> Result<(), LogError>,
     ) -> Result<Removal, LogError> {
         self.names_changed += 1;
         self.generation.fetch_add(1, Ordering::AcqRel);
-        retire(&self.segments[from..], files, |renamed| {
+        retire_keeping(&self.segments[from..], files, kept, |renamed| {
             if renamed {
                 self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
             }

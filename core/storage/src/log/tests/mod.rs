@@ -16,6 +16,7 @@ mod append;
 mod background_sync;
 mod compaction;
 mod consumer_read;
+mod cut_tail;
 mod damage;
 mod eviction;
 mod exhaustion;

@@ -154,30 +154,3 @@ fn a_power_loss_does_not_undo_a_truncation() {
     disk.power_loss(Unsynced::Lost);
     assert_eq!(open(&disk, unclean(90)).0.end_offset(), Offset(87));
 }
-
-#[test]
-fn kept_batches_outlast_the_removal_and_a_power_loss_and_need_no_space() {
-    for (to, is_full) in (0..90).step_by(3).flat_map(|to| [(to, false), (to, true)]) {
-        let (disk, mut log) = filled();
-        log.sync().unwrap();
-        let content = |extension: &str| {
-            let files = disk
-                .files()
-                .into_iter()
-                .filter(|(path, _)| path.extension().is_some_and(|it| it == extension));
-            files.flat_map(|(path, _)| disk.content(&path).unwrap()).collect::<Vec<u8>>()
-        };
-        let before = content("log");
-        disk.set_capacity(is_full.then(|| disk.used()));
-        let truncate = |log: &mut Log| {
-            disk.set_capacity(None);
-            log.truncate_to(Offset(to), now())
-        };
-        log.keep_truncated(Offset(to), truncate).unwrap().removal.run(&disk).unwrap();
-        assert_eq!(log.end_offset(), Offset(to));
-
-        let rest = content("log");
-        disk.power_loss(Unsynced::Lost);
-        assert_eq!([rest, content("torn")].concat() == before, !is_full, "to {to}");
-    }
-}
