@@ -495,10 +495,11 @@ pub(crate) enum Log {
 #[command(after_help = "Examples:
   minikafka log dump minikafka-data/broker-1/orders-0/00000000000000000000.log
   minikafka log dump --json minikafka-data/broker-1/orders-0/leader-epoch-checkpoint
-  minikafka log dump minikafka-data/controller-101")]
+  minikafka log dump minikafka-data/controller-101
+  minikafka log dump --export minikafka-data/broker-1/orders-0/*.torn | minikafka produce orders --input json")]
 pub(crate) struct LogDump {
-    /// .log, .index, .timeindex, .txnindex, .snapshot, a checkpoint, partition.metadata, meta.properties, or a
-    /// controller's directory for its metadata log
+    /// .log, .torn, .index, .timeindex, .txnindex, .snapshot, a checkpoint, partition.metadata, meta.properties, a
+    /// *-stray or *-damaged directory, or a controller's directory for its metadata log
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     /// Include the records of each batch; those of the metadata log are always printed
@@ -507,6 +508,9 @@ pub(crate) struct LogDump {
     /// Print one JSON object per line (one per batch for a .log file)
     #[arg(long)]
     pub(crate) json: bool,
+    /// Print the records as lines for `produce --input json`, without aborted and undecided transactions
+    #[arg(long, conflicts_with_all = ["records", "json"])]
+    pub(crate) export: bool,
 }
 
 impl Command {

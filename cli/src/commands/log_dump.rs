@@ -5,24 +5,34 @@ use std::path::{Path, PathBuf};
 
 use minikafka_command::{Failure, Kind, Outcome, Written, errln, printable, printable_lines, written};
 use minikafka_kafka_tools::metadata_dump::{
-    MetadataSegment, RecordLine, SnapshotDump, WHERE_THE_LOG_IS, metadata_files, metadata_logs_in,
+    MetadataSegment, RecordLine, SnapshotDump, WHERE_THE_LOG_IS, holds_metadata, metadata_files,
+    metadata_logs_in,
 };
-use minikafka_kafka_tools::{RecordText, batch_text, dump_segment, dump_text};
+use minikafka_kafka_tools::{RecordText, batch_text, dump_text};
 use minikafka_node::OsDisk;
 use minikafka_storage::KAFKA_METADATA_TOPIC;
-use minikafka_storage::dump::{DumpError, dump_file};
+use minikafka_storage::dump::{
+    BatchDump, DumpError, SalvageReader, Salvaged, batch_files, dump_file, is_set_aside, is_torn,
+    offset_in_name,
+};
 use serde::Serialize;
 use serde_json::ser::Formatter;
 
+use super::log_export::export;
 use crate::args::LogDump;
 
-/// Dumps each file. Invalid bytes at the end of a segment are reported on standard error.
+/// Dumps each file. Invalid bytes in a segment are reported on standard error.
 pub(crate) fn log_dump(args: &LogDump) -> Outcome {
+    if args.export {
+        let files: Vec<_> = args.files.iter().map(|path| files_at(path)).collect::<Outcome<_>>()?;
+        return export(&files.concat());
+    }
+
     let mut out = BufWriter::new(io::stdout().lock());
     for path in &args.files {
         for file in files_at(path)? {
             let result = match file.extension().and_then(|extension| extension.to_str()) {
-                Some("log") => log(args, &file, &mut out),
+                Some("log" | "torn") => log(args, &file, &mut out),
                 Some("checkpoint") => snapshot(args, &file, &mut out),
                 _ => other(args, &file, &mut out),
             };
@@ -34,10 +44,13 @@ pub(crate) fn log_dump(args: &LogDump) -> Outcome {
     written(out.flush()).map(|_| ())
 }
 
-/// A directory stands for the files of its metadata log.
+/// A directory stands for the files of its metadata log, or if it was set aside, for those with batches.
 fn files_at(path: &Path) -> Outcome<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
+    }
+    if path.canonicalize().is_ok_and(|resolved| is_set_aside(&resolved)) {
+        return batch_files(&OsDisk, path).map_err(failed);
     }
     let files = metadata_files(path);
     if !files.is_empty() {
@@ -47,14 +60,14 @@ fn files_at(path: &Path) -> Outcome<Vec<PathBuf>> {
     let controllers: Vec<String> =
         metadata_logs_in(path).iter().map(|node| node.display().to_string()).collect();
     let advice = if controllers.is_empty() {
-        format!("Name a file in it. {WHERE_THE_LOG_IS}")
+        format!("Name a file in it, such as its *.torn or *.log files. {WHERE_THE_LOG_IS}")
     } else {
         format!("Each controller has its own copy, so name one of: {}", controllers.join(", "))
     };
     Err(Failure::usage(format!("{} is a directory without a metadata log. {advice}", path.display())))
 }
 
-fn failed(error: DumpError) -> Failure {
+pub(super) fn failed(error: DumpError) -> Failure {
     match &error {
         DumpError::Missing { path } | DumpError::UnknownFile { path } if is_missing_metadata(path) => {
             Failure::of(Kind::NotFound, format!("{}: no such file. {WHERE_THE_LOG_IS}", path.display()))
@@ -71,58 +84,113 @@ fn is_missing_metadata(path: &Path) -> bool {
 
 /// Prints one batch at a time, because a segment can be large.
 fn log(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
+    if !args.json && written(put_log_title(out, file))? == Written::Closed {
+        return Ok(Written::Closed);
+    }
+    let metadata = if is_torn(file) { None } else { MetadataSegment::open(file).map_err(failed)? };
+    match metadata {
+        Some(segment) => metadata_entries(args, file, segment, out),
+        None => batches(args, file, out),
+    }
+}
+
+fn put_log_title(out: &mut impl Write, file: &Path) -> io::Result<()> {
+    put_title(out, file)?;
+    if is_torn(file) {
+        return offset_in_name(file).map_or(Ok(()), |offset| writeln!(out, "Log starting offset: {offset}"));
+    }
+    let base = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().trim_start_matches('0');
+    writeln!(out, "Log starting offset: {}", printable(if base.is_empty() { "0" } else { base }))
+}
+
+fn metadata_entries(
+    args: &LogDump,
+    file: &Path,
+    mut segment: MetadataSegment,
+    out: &mut impl Write,
+) -> Outcome<Written> {
     let mut result = Ok(());
-    if !args.json {
-        let base =
-            file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().trim_start_matches('0');
-        let base = if base.is_empty() { "0" } else { base };
-        result =
-            put_title(out, file).and_then(|()| writeln!(out, "Log starting offset: {}", printable(base)));
+    while let Some(mut entry) = segment.next_entry().map_err(failed)? {
+        if args.json && !args.records {
+            entry.batch.records = None;
+            entry.batch.records_error = None;
+        }
+        result = result.and_then(|()| {
+            if args.json { put_json(out, &entry) } else { entry.write_text(out, RecordLine::WithCommit) }
+        });
     }
 
-    let mut commit_warning = None;
-    let invalid = if let Some(mut segment) = MetadataSegment::open(file).map_err(failed)? {
-        while let Some(mut entry) = segment.next_entry().map_err(failed)? {
-            if args.json && !args.records {
-                entry.batch.records = None;
-                entry.batch.records_error = None;
-            }
-            result = result.and_then(|()| {
-                if args.json { put_json(out, &entry) } else { entry.write_text(out, RecordLine::WithCommit) }
-            });
-        }
-        commit_warning = segment.commit_warning();
-        segment.remaining()
-    } else {
-        dump_segment(file, args.records, |batch| {
-            if result.is_ok() {
-                result = if args.json {
-                    put_json(out, &batch)
-                } else {
-                    out.write_all(printable_lines(&batch_text(&batch, RecordText::All)).as_bytes())
-                };
-            }
-        })
-        .map_err(failed)?
-    };
-
-    if invalid > 0 {
-        if args.json {
-            #[derive(Serialize)]
-            #[serde(rename_all = "camelCase")]
-            struct End {
-                invalid_bytes: u64,
-            }
-            result = result.and_then(|()| put_json(out, &End { invalid_bytes: invalid }));
-        }
-        result = result.and_then(|()| out.flush());
-        errln!("Found {invalid} invalid bytes at the end of {}", file.display());
+    if segment.remaining() > 0 {
+        result = result.and_then(|()| put_invalid_end(args, file, segment.remaining(), out));
     }
-    if let Some(warning) = commit_warning {
+    if let Some(warning) = segment.commit_warning() {
         result = result.and_then(|()| out.flush());
         errln!("{warning}");
     }
     written(result)
+}
+
+/// Unlike Kafka's tool, it goes on after bytes that are no batch.
+fn batches(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
+    let has_secrets = holds_metadata(file).map_err(failed)?;
+    let mut reader = SalvageReader::open(&OsDisk, file).map_err(failed)?;
+    while let Some(part) = reader.next_part().map_err(failed)? {
+        let result = match part {
+            Salvaged::Intact(stored) | Salvaged::Damaged(stored) => {
+                let mut batch = BatchDump::of(stored.position, &stored.header, &stored.bytes, args.records);
+                if has_secrets {
+                    batch.hide_payloads();
+                }
+                if args.json {
+                    put_json(out, &batch)
+                } else {
+                    out.write_all(printable_lines(&batch_text(&batch, RecordText::All)).as_bytes())
+                }
+            }
+            Salvaged::Invalid { position, bytes } if position + bytes == reader.size() => {
+                put_invalid_end(args, file, bytes, out)
+            }
+            Salvaged::Invalid { position, bytes } => put_skipped(args, file, position, bytes, out),
+        };
+        if written(result)? == Written::Closed {
+            return Ok(Written::Closed);
+        }
+    }
+    written(Ok(()))
+}
+
+/// The JSON line for bytes that are no batch.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct InvalidBytes {
+    invalid_bytes: u64,
+    /// Absent for those at the end of the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<u64>,
+}
+
+fn put_invalid_end(args: &LogDump, file: &Path, bytes: u64, out: &mut impl Write) -> io::Result<()> {
+    if args.json {
+        put_json(out, &InvalidBytes { invalid_bytes: bytes, position: None })?;
+    }
+    out.flush()?;
+    errln!("Found {bytes} invalid bytes at the end of {}", file.display());
+    Ok(())
+}
+
+fn put_skipped(
+    args: &LogDump,
+    file: &Path,
+    position: u64,
+    bytes: u64,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    if args.json {
+        put_json(out, &InvalidBytes { invalid_bytes: bytes, position: Some(position) })?;
+    }
+    out.flush()?;
+    errln!("Skipped {bytes} invalid bytes at position {position} of {}", file.display());
+    Ok(())
 }
 
 fn snapshot(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {

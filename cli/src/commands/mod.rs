@@ -18,6 +18,7 @@ mod leader;
 mod local_node;
 mod log_dirs;
 mod log_dump;
+mod log_export;
 mod offsets;
 mod partition;
 mod produce;

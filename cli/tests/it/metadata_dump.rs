@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
-use minikafka_kafka_tools::metadata_dump::{MetadataSegment, RecordLine};
+use minikafka_kafka_tools::metadata_dump::{MetadataSegment, RecordLine, holds_metadata};
 use minikafka_kafka_tools::{RecordText, batch_text, dump_segment};
 use minikafka_metadata::quota::{EntityName, QuotaEntity, QuotaType, QuotaValue};
 use minikafka_metadata::{
@@ -28,7 +28,7 @@ use minikafka_quorum::MetadataLog;
 use minikafka_quorum::dump::{LOG_DIR, SnapshotFile, decode_entry};
 use minikafka_raft::{Entry, Payload, VoterSet, VotersAt};
 use minikafka_storage::Disk;
-use minikafka_storage::dump::SegmentReader;
+use minikafka_storage::dump::{BatchDump, SalvageReader, Salvaged, SegmentReader};
 use regex::Regex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -569,6 +569,15 @@ fn printed_in_process(file: &Path) -> String {
         serde_json::to_writer(&mut out, &batch).expect("JSON");
     };
     dump_segment(file, true, each).expect("dumped");
+    if !holds_metadata(file).expect("read") {
+        let mut reader = SalvageReader::open(&OsDisk, file).expect("opened");
+        while let Some(part) = reader.next_part().expect("read") {
+            if let Salvaged::Intact(batch) | Salvaged::Damaged(batch) = part {
+                let batch = BatchDump::of(batch.position, &batch.header, &batch.bytes, true);
+                out.extend(batch_text(&batch, RecordText::All).bytes());
+            }
+        }
+    }
     if let Some(mut segment) = MetadataSegment::open(file).expect("opened") {
         while let Some(entry) = segment.next_entry().expect("read") {
             entry.write_text(&mut out, RecordLine::WithCommit).expect("written");
@@ -619,6 +628,25 @@ fn no_flipped_byte_reveals_the_secrets_of_a_copied_segment() {
         damaged[index] ^= 1;
         fs::write(&file, damaged).expect("written");
         assert_hidden(&file, &secrets);
+    }
+}
+
+#[test]
+fn reading_past_damage_reveals_no_secret() {
+    let records = [config(ConfigResource::ClusterDefault, "ssl.key.password", PASSWORD), scram_user("alice")];
+    let segment = fs::read(Controller::with(&records).segment()).expect("read");
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    for name in [SEGMENT, "00000000000000000000.0.torn"] {
+        let file = elsewhere.path().join(name);
+        fs::write(&file, &segment[20..]).expect("written");
+
+        let dump = print("log dump --records", &file).stdout;
+        assert!(
+            dump.contains("| offset: ") && !secrets_of(&records).iter().any(|secret| reveals(&dump, secret)),
+            "{dump}"
+        );
+        let export = print("log dump --export", &file);
+        assert_eq!((export.code, &*export.stdout), (Some(2), ""), "{}", export.stderr);
     }
 }
 

@@ -1,7 +1,7 @@
 //! A log directory: its identity, its partitions and its checkpoints.
 
 mod log_start_checksum;
-mod names;
+pub(crate) mod names;
 mod shutdown_marker;
 
 use names::DirectoryKind;

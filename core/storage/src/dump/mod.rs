@@ -2,12 +2,23 @@
 
 mod contents;
 mod deprecated;
+mod export;
+mod files;
+mod merge;
+mod outcomes;
+mod salvage;
+#[cfg(test)]
+mod tests;
 
 pub use contents::{
     BatchDump, CheckpointEntry, ControlDump, EpochDump, FileDump, IndexDump, OffsetIndexEntry, ProducerDump,
     RecordDump, TimeIndexEntry, TransactionIndexEntry,
 };
 pub use deprecated::*;
+pub use export::{ExportCounts, export};
+pub use files::{batch_files, is_set_aside, is_torn, partition_of};
+pub use merge::Skipped;
+pub use salvage::{SalvageReader, Salvaged, offset_in_name};
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -45,9 +56,8 @@ pub enum DumpError {
     },
     /// The file name is not of a known type.
     #[error(
-        "{}: unknown file type; expected one of .log, .index, .timeindex, .txnindex, .snapshot, the \
-         checkpoints, partition.metadata, \
-         meta.properties or .kafka_cleanshutdown",
+        "{}: unknown file type; expected one of .log, .torn, .index, .timeindex, .txnindex, .snapshot, the \
+         checkpoints, partition.metadata, meta.properties or .kafka_cleanshutdown",
         path.display()
     )]
     UnknownFile {

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use minikafka_client::{ConsumerRecord, Header, Record};
 use minikafka_codec::{Decoded, Encoder, Fingerprint, Likeness, any_schema_id};
-use minikafka_model::{PartitionIndex, WallMs};
+use minikafka_model::{LeaderEpoch, PartitionIndex, WallMs, batch};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::{RawValue, to_raw_value};
@@ -109,6 +109,22 @@ impl Object {
             }
             Err(error) => self.put(format!("{name}_error"), error.to_string()),
         }
+    }
+
+    fn put_headers(&mut self, headers: &[Header]) {
+        let headers = headers.iter().map(|header| {
+            let mut entry = Object::default();
+            entry.put_bytes("key", Some(&header.key));
+            entry.put_bytes("value", header.value.as_deref());
+            entry
+        });
+        self.put("headers", headers.collect::<Vec<_>>());
+    }
+
+    fn into_line(self) -> Vec<u8> {
+        let mut line = serde_json::to_vec(&self).expect("all keys are strings");
+        line.push(b'\n');
+        line
     }
 
     fn take<T: DeserializeOwned>(
@@ -237,16 +253,28 @@ pub(super) fn print(record: &ConsumerRecord, key: &Decoding, value: &Decoding) -
     object.put_bytes("value", record.value.as_deref());
     object.put_decoding("key", record.key.as_deref(), key);
     object.put_decoding("value", record.value.as_deref(), value);
-    let headers = record.headers.iter().map(|header| {
-        let mut entry = Object::default();
-        entry.put_bytes("key", Some(&header.key));
-        entry.put_bytes("value", header.value.as_deref());
-        entry
-    });
-    object.put("headers", headers.collect::<Vec<_>>());
-    let mut line = serde_json::to_vec(&object).expect("all keys are strings");
-    line.push(b'\n');
-    line
+    object.put_headers(&record.headers);
+    object.into_line()
+}
+
+/// The line for a record in a log file, as `consume` would print it. Its topic and partition may be unknown.
+pub fn stored_record_line(
+    partition: Option<&(String, PartitionIndex)>,
+    leader_epoch: Option<LeaderEpoch>,
+    record: &batch::Record,
+) -> Vec<u8> {
+    let mut object = Object::default();
+    if let Some((topic, partition)) = partition {
+        object.put("topic", topic);
+        object.put("partition", partition.0);
+    }
+    object.put("offset", record.offset.0);
+    object.put("timestamp", record.timestamp);
+    object.put("leader_epoch", leader_epoch.map(|epoch| epoch.0));
+    object.put_bytes("key", record.key.as_deref());
+    object.put_bytes("value", record.value.as_deref());
+    object.put_headers(&record.headers);
+    object.into_line()
 }
 
 pub(super) fn parse(

@@ -12,6 +12,7 @@ mod search;
 mod template;
 mod write;
 
+pub use json::stored_record_line;
 pub use printer::Printer;
 pub use read::{ReadError, Reading};
 pub use search::batch_may_match;

@@ -11,6 +11,7 @@ mod segment;
 mod snapshot;
 
 pub use directory::{WHERE_THE_LOG_IS, metadata_files, metadata_logs_in};
+pub use recognize::holds_metadata;
 pub(crate) use recognize::is_metadata_segment;
 pub use segment::{EntryDump, MetadataSegment};
 pub use snapshot::SnapshotDump;

@@ -7,7 +7,9 @@ use minikafka_metadata::{CodecError, decode_each};
 use minikafka_model::batch::{HEADER_BYTES, Records};
 use minikafka_node::OsDisk;
 use minikafka_raft::Payload;
-use minikafka_storage::dump::{DumpError, SegmentReader, StoredBatch, is_in_metadata_log};
+use minikafka_storage::dump::{
+    DumpError, SalvageReader, Salvaged, SegmentReader, StoredBatch, is_in_metadata_log,
+};
 
 use super::directory::resolve;
 
@@ -34,10 +36,36 @@ pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
     if resolved.is_some() || is_in_metadata_log(file) {
         return Ok(true);
     }
+    is_mostly_metadata(|| reader.next_batch())
+}
 
+/// The same question for a file that is read past its damage, where the batches that follow count too.
+///
+/// # Errors
+/// The file cannot be read, or Apache Kafka wrote it as a metadata log.
+pub fn holds_metadata(file: &Path) -> Result<bool, DumpError> {
+    let resolved = resolve(file);
+    let mut reader = SalvageReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
+    if resolved.is_some() || is_in_metadata_log(file) {
+        return Ok(true);
+    }
+    is_mostly_metadata(|| {
+        loop {
+            match reader.next_part()? {
+                Some(Salvaged::Intact(batch) | Salvaged::Damaged(batch)) => return Ok(Some(batch)),
+                Some(Salvaged::Invalid { .. }) => {}
+                None => return Ok(None),
+            }
+        }
+    })
+}
+
+fn is_mostly_metadata(
+    mut next_batch: impl FnMut() -> Result<Option<StoredBatch>, DumpError>,
+) -> Result<bool, DumpError> {
     let (mut metadata, mut topic, mut has_hint) = (0_u64, 0_u64, false);
     while metadata.abs_diff(topic) < DECISIVE_LEAD
-        && let Some(batch) = reader.next_batch()?
+        && let Some(batch) = next_batch()?
     {
         let is_intact = batch.header.verify(&batch.bytes).is_ok();
         match if is_intact { of_intact(&batch) } else { of_damaged(&batch) } {

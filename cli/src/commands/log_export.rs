@@ -1,0 +1,114 @@
+//! `minikafka log dump --export`: prints the records of log files as lines for `produce --input json`.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use minikafka_command::records::stored_record_line;
+use minikafka_command::{Failure, Outcome, Written, errln, written};
+use minikafka_kafka_tools::metadata_dump::holds_metadata;
+use minikafka_model::PartitionIndex;
+use minikafka_node::OsDisk;
+use minikafka_storage::PARTITION_METADATA;
+use minikafka_storage::dump::{self, ExportCounts, SalvageReader, Skipped, is_torn, partition_of};
+
+use super::log_dump::failed;
+
+/// `None` if the name of the directory does not tell.
+type Partition = Option<(String, PartitionIndex)>;
+
+/// Exports one partition after another, and counts on standard error what each has left out.
+pub(super) fn export(files: &[PathBuf]) -> Outcome {
+    let mut out = BufWriter::new(io::stdout().lock());
+    for (partition, files) in by_partition(files)? {
+        let mut result = Ok(());
+        let counts = dump::export(&OsDisk, &files, warn, |batch, record| {
+            result = out.write_all(&stored_record_line(partition.as_ref(), batch.leader_epoch, record));
+            if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        let counts = counts.map_err(failed)?;
+        if written(result.and_then(|()| out.flush()))? == Written::Closed {
+            return Ok(());
+        }
+
+        match partition {
+            Some((topic, partition)) => errln!("{topic}-{partition}: {}", summary(counts)),
+            None => {
+                errln!("{}", summary(counts));
+                errln!("note: the directory is not named after a partition; choose one with `produce -p N`");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks every file before anything is printed, because a failed export should not be produced in part.
+fn by_partition(files: &[PathBuf]) -> Outcome<BTreeMap<Partition, Vec<PathBuf>>> {
+    let mut partitions: BTreeMap<Partition, Vec<PathBuf>> = BTreeMap::new();
+    for file in files {
+        let file = resolve(file)?;
+        let partition = file.parent().and_then(partition_of);
+
+        // The metadata log holds passwords. It is recognised by its content, which a topic's may resemble.
+        let is_in_partition = partition.is_some() && file.with_file_name(PARTITION_METADATA).exists();
+        if !is_in_partition && holds_metadata(&file).map_err(failed)? {
+            let failure = Failure::usage(format!("{} holds entries of the metadata log", file.display()));
+            return Err(failure.hint(
+                "print it without --export, or if it is a topic's, put it back in its partition's directory",
+            ));
+        }
+        partitions.entry(partition).or_default().push(file);
+    }
+
+    let mut topics = partitions.keys().flatten().map(|(topic, _)| topic);
+    if let Some(first) = topics.next()
+        && let Some(other) = topics.find(|topic| *topic != first)
+    {
+        let message = format!("the files are in directories of the topics {first} and {other}");
+        return Err(Failure::usage(message).hint("export one topic at a time, because produce writes to one"));
+    }
+
+    // A file that was copied elsewhere joins the others, if those are all of one partition.
+    if partitions.len() > 1
+        && let Some(copied) = partitions.remove(&None)
+    {
+        let mut named = partitions.values_mut();
+        let (Some(only), None) = (named.next(), named.next()) else {
+            let message = format!("cannot tell which of the partitions {} belongs to", copied[0].display());
+            return Err(Failure::usage(message).hint("move it to a directory named TOPIC-PARTITION"));
+        };
+        only.extend(copied);
+    }
+    Ok(partitions)
+}
+
+/// The path without links and relative parts, if it is that of a readable file with batches.
+fn resolve(file: &Path) -> Outcome<PathBuf> {
+    let is_segment = file.extension().is_some_and(|extension| extension == "log");
+    if !is_segment && !is_torn(file) {
+        let failure = Failure::usage(format!("{} holds no records of a topic", file.display()));
+        return Err(
+            failure.hint("--export reads *.torn and *.log files, and *-stray and *-damaged directories")
+        );
+    }
+    SalvageReader::open(&OsDisk, file).map_err(failed)?;
+    file.canonicalize().map_err(|error| Failure::error(format!("{}: {error}", file.display())))
+}
+
+fn warn(Skipped { path, position, bytes, why }: Skipped) {
+    errln!("warning: skipped {bytes} bytes at position {position} of {}: {why}", path.display());
+}
+
+fn summary(counts: ExportCounts) -> String {
+    let ExportCounts { exported, aborted, undecided, control, duplicates, skipped_bytes } = counts;
+    let records = if exported == 1 { "record" } else { "records" };
+    let mut text = format!(
+        "exported {exported} {records}; left out {aborted} aborted, {undecided} undecided, {control} control and \
+         {duplicates} duplicate records"
+    );
+    if skipped_bytes > 0 {
+        text += &format!(", and {skipped_bytes} unreadable bytes");
+    }
+    text
+}

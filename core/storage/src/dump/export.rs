@@ -1,0 +1,136 @@
+//! Selects the records of set-aside files that may be produced again, for `log dump --export`.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use minikafka_model::batch::{BatchHeader, Record, Records};
+
+use super::DumpError;
+use super::files::{batch_files, is_torn, live_directory};
+use super::merge::{Merge, Merged, Purpose, Skipped, Source};
+use super::outcomes::{Outcome, Outcomes};
+use crate::disk::Disk;
+
+/// The numbers of records that an export has returned and left out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ExportCounts {
+    pub exported: u64,
+    pub aborted: u64,
+    /// Those of transactions whose marker was not found.
+    pub undecided: u64,
+    /// Transaction markers.
+    pub control: u64,
+    /// The further copies of records that are in several files.
+    pub duplicates: u64,
+    /// Bytes, not records.
+    pub skipped_bytes: u64,
+}
+
+/// Visits the records in files of one partition, each once and in the order in which they were written. It leaves out
+/// markers, and transactions that are not known to have committed. Markers are also looked for in the other files of the
+/// same directories, and in the live log beside a set-aside one.
+///
+/// Memory grows only with the number of files and of transactions that are left out.
+///
+/// # Errors
+/// One of `files` cannot be read. Damage is reported to `skipped`.
+pub fn export(
+    disk: &dyn Disk,
+    files: &[PathBuf],
+    mut skipped: impl FnMut(Skipped),
+    mut each: impl FnMut(&BatchHeader, &Record) -> ControlFlow<()>,
+) -> Result<ExportCounts, DumpError> {
+    let sources: Vec<Source> =
+        files.iter().map(|path| Source::open(disk, path, Purpose::Export)).collect::<Result<_, _>>()?;
+    let outcomes = find_outcomes(disk, &sources)?;
+
+    let mut counts = ExportCounts::default();
+    let mut skipped_bytes = 0;
+    let mut skip = |part: Skipped| {
+        skipped_bytes += part.bytes;
+        skipped(part);
+    };
+    let mut merge = Merge::new(disk, &sources);
+    for number in 0.. {
+        let Some(Merged { batch, source, is_duplicate, .. }) = merge.next(&mut skip)? else { break };
+        let header = batch.header;
+        let producer = header.producer_id.filter(|_| header.is_transactional());
+
+        let left_out = match producer.map_or(Outcome::Committed, |producer| outcomes.of(producer, number)) {
+            _ if is_duplicate => Some(&mut counts.duplicates),
+            _ if header.is_control() => Some(&mut counts.control),
+            Outcome::Aborted => Some(&mut counts.aborted),
+            Outcome::Undecided => Some(&mut counts.undecided),
+            Outcome::Committed => None,
+        };
+        if let Some(count) = left_out {
+            *count += u64::try_from(header.count).unwrap_or(0);
+            continue;
+        }
+
+        let mut visit = || -> Result<ControlFlow<()>, Box<dyn Error>> {
+            for record in Records::of(&batch.bytes)? {
+                if each(&header, &record?).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                counts.exported += 1;
+            }
+            Ok(ControlFlow::Continue(()))
+        };
+        match visit() {
+            Ok(ControlFlow::Continue(())) => {}
+            Ok(ControlFlow::Break(())) => break,
+            Err(error) => {
+                let path = source.path.clone();
+                skip(Skipped {
+                    path,
+                    position: batch.position,
+                    bytes: header.size as u64,
+                    why: error.to_string(),
+                });
+            }
+        }
+    }
+    Ok(ExportCounts { skipped_bytes, ..counts })
+}
+
+/// Reads other files only if the exported ones have a transaction.
+fn find_outcomes(disk: &dyn Disk, exported: &[Source]) -> Result<Outcomes, DumpError> {
+    let mut merge = Merge::new(disk, exported);
+    while let Some(merged) = merge.next(&mut |_| {})? {
+        if merged.batch.header.is_transactional() {
+            let sources = [exported, &neighbours(disk, exported)].concat();
+            return Outcomes::read(Merge::new(disk, &sources));
+        }
+    }
+    Ok(Outcomes::default())
+}
+
+/// The files that may hold the markers of the exported ones. One that cannot be opened only leaves transactions undecided.
+fn neighbours(disk: &dyn Disk, exported: &[Source]) -> Vec<Source> {
+    let paths: BTreeSet<&Path> = exported.iter().map(|source| &*source.path).collect();
+    let mut dirs = BTreeSet::new();
+    for dir in paths.iter().filter_map(|path| path.parent()) {
+        if dirs.insert(dir.to_owned()) {
+            dirs.extend(live_directory(disk, dir));
+        }
+    }
+    let oldest_exported = exported.iter().filter_map(|source| source.first).min();
+
+    let mut neighbours = Vec::new();
+    for dir in dirs {
+        let mut has_older_segment = false;
+        for path in batch_files(disk, &dir).unwrap_or_default().iter().rev() {
+            // A segment that ends before the oldest exported batch cannot have its marker.
+            if paths.contains(&**path) || (has_older_segment && !is_torn(path)) {
+                continue;
+            }
+            let Ok(source) = Source::open(disk, path, Purpose::Markers) else { continue };
+            has_older_segment |= !is_torn(path) && source.first.is_some() && source.first <= oldest_exported;
+            neighbours.push(source);
+        }
+    }
+    neighbours
+}

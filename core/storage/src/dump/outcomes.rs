@@ -1,0 +1,156 @@
+//! Finds out which transactions in exported files are not known to have committed.
+//!
+//! In a complete log, a transaction ends with its producer's next marker. A set-aside file is only a piece of
+//! a log, and a marker names no transaction. So the next marker that can be found may be a later one's:
+//!
+//! ```text
+//! *.torn     a  (lost: ABORT)
+//! log        b  COMMIT            commits b, and says nothing about a
+//! ```
+//!
+//! A transaction is therefore undecided if offsets are missing before its marker. If it was cut from the log,
+//! it is decided only by a marker that the new leader got before any other batch of that producer.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::batch::{BatchHeader, Marker};
+use minikafka_model::{Offset, ProducerEpoch, ProducerId};
+
+use super::DumpError;
+use super::merge::{Merge, Merged, Purpose};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Committed,
+    Aborted,
+    Undecided,
+}
+
+/// A transaction with exported batches, whose marker has not come yet.
+struct Open {
+    epoch: ProducerEpoch,
+    /// The number of its first batch among the exported ones.
+    first: u64,
+    /// That of its last batch so far.
+    last: u64,
+    last_offset: Offset,
+    /// Whether the merged files have gone on with a log that lacks its last batch.
+    was_cut: bool,
+}
+
+/// The transactions that did not commit. Batches are numbered in the order of the export, duplicates included.
+#[derive(Debug, Default)]
+pub(super) struct Outcomes {
+    /// By producer and first batch: the last batch and the outcome.
+    uncommitted: BTreeMap<(ProducerId, u64), (u64, Outcome)>,
+}
+
+impl Outcomes {
+    /// The outcome of the transaction that holds the batch with this number.
+    pub(super) fn of(&self, producer: ProducerId, number: u64) -> Outcome {
+        match self.uncommitted.range((producer, 0)..=(producer, number)).next_back() {
+            Some((_, (last, outcome))) if number <= *last => *outcome,
+            _ => Outcome::Committed,
+        }
+    }
+
+    pub(super) fn read(mut merge: Merge<'_>) -> Result<Outcomes, DumpError> {
+        let mut tracker = Tracker::default();
+        while (!tracker.open.is_empty() || merge.has_more_to_export())
+            && let Some(merged) = merge.next(&mut |_| {})?
+        {
+            tracker.add(&merged);
+        }
+        tracker.give_up(|_| true);
+        Ok(tracker.outcomes)
+    }
+}
+
+#[derive(Default)]
+struct Tracker {
+    outcomes: Outcomes,
+    open: BTreeMap<ProducerId, Open>,
+    /// The number of exported batches so far.
+    exported: u64,
+    /// The header of the previous batch.
+    previous: Option<BatchHeader>,
+}
+
+impl Tracker {
+    fn add(&mut self, merged: &Merged<'_>) {
+        let header = merged.batch.header;
+        let mut number = None;
+        if merged.source.purpose == Purpose::Export {
+            number = Some(self.exported);
+            self.exported += 1;
+        }
+
+        let previous = self.previous.replace(header);
+        if previous == Some(header) {
+            return;
+        }
+        if let Some(previous) = previous {
+            self.check_continuity(previous.next_offset(), merged);
+        }
+
+        let Some(producer) = header.producer_id.filter(|_| header.is_transactional()) else { return };
+        if header.is_control() {
+            self.add_marker(producer, Marker::parse(&merged.batch.bytes));
+            return;
+        }
+
+        if self.open.get(&producer).is_some_and(|open| open.was_cut || open.epoch != header.producer_epoch) {
+            self.end(producer, Outcome::Undecided);
+        }
+        if let Some(number) = number {
+            let first = self.open.get(&producer).map_or(number, |open| open.first);
+            let last_offset = header.last_offset();
+            self.open.insert(
+                producer,
+                Open { epoch: header.producer_epoch, first, last: number, last_offset, was_cut: false },
+            );
+        }
+    }
+
+    /// Compares the start of a batch with the offset that the previous one has `reached`.
+    fn check_continuity(&mut self, reached: Offset, merged: &Merged<'_>) {
+        let base_offset = merged.batch.header.base_offset;
+        if base_offset < reached {
+            self.open.values_mut().for_each(|open| open.was_cut |= open.last_offset >= base_offset);
+        } else if base_offset > reached {
+            // Compaction keeps a marker as long as its records. It may have removed the batches that would
+            // show a marker to be another transaction's than the one that was cut.
+            let may_lack_marker = merged.complete_from > reached;
+            self.give_up(|open| may_lack_marker || open.was_cut);
+        }
+    }
+
+    fn add_marker(&mut self, producer: ProducerId, marker: Option<Marker>) {
+        let Some(open) = self.open.get(&producer) else { return };
+        // A marker has the transaction's epoch, or the next if it fences the producer (also KIP-890).
+        let has_its_epoch =
+            |marker: &Marker| matches!(i32::from(marker.epoch.0) - i32::from(open.epoch.0), 0 | 1);
+
+        let outcome = match marker.filter(|marker| !open.was_cut || has_its_epoch(marker)) {
+            Some(Marker { commit: true, .. }) => Outcome::Committed,
+            Some(Marker { commit: false, .. }) => Outcome::Aborted,
+            None => Outcome::Undecided,
+        };
+        self.end(producer, outcome);
+    }
+
+    /// Ends the selected transactions as undecided.
+    fn give_up(&mut self, is_selected: impl Fn(&Open) -> bool) {
+        for (producer, open) in self.open.extract_if(.., |_, open| is_selected(open)) {
+            self.outcomes.uncommitted.insert((producer, open.first), (open.last, Outcome::Undecided));
+        }
+    }
+
+    fn end(&mut self, producer: ProducerId, outcome: Outcome) {
+        if let Some(open) = self.open.remove(&producer)
+            && outcome != Outcome::Committed
+        {
+            self.outcomes.uncommitted.insert((producer, open.first), (open.last, outcome));
+        }
+    }
+}
