@@ -61,7 +61,7 @@ pub use log::{
     Appended, Backlog, Candidate, CompactionError, Cut, DeletedSegment, DeletionReason, EpochCheckpoint,
     Leftovers, Log, LogOutline, LogReader, Opening, ReadLimit, ReadRecords, ReadStop, RecoveryReport,
     Remainder, Removal, Retained, Round, RoundStats, SegmentOutline, SnapshotSync, SyncInProgress, SyncPlan,
-    SyncUpto, Synced, TailCache, TimeHit, TornTail, Truncated, Verified,
+    SyncUpto, Synced, TailCache, TimeHit, TornTail, Truncated, Verified, move_torn_files,
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,

@@ -55,13 +55,25 @@ impl<H: Clone> LogManager<H> {
 
     /// Deletes the old logs whose records all lie below `log_start`. Retention and DeleteRecords must free
     /// this space too, or the copy might never fit.
-    pub(super) fn delete_set_aside_below(&self, rt: &impl Runtime, copying: &mut Copying, log_start: Offset) {
+    pub(super) fn delete_set_aside_below(
+        &self,
+        rt: &impl Runtime,
+        copying: &mut Copying,
+        hosted: &Hosted<H>,
+        log_start: Offset,
+    ) {
         for obsolete in copying.set_aside.extract_if(.., |old| old.lies_below(log_start)) {
-            self.delete_set_aside(rt, &obsolete);
+            self.delete_set_aside(rt, hosted, &obsolete);
         }
     }
 
-    fn delete_set_aside(&self, rt: &impl Runtime, old: &SetAside) {
+    /// The new copy does not replace the `*.torn` files of the old log, so those are taken over first.
+    fn delete_set_aside(&self, rt: &impl Runtime, hosted: &Hosted<H>, old: &SetAside) {
+        if self.store.take_over_torn_files(&old.path, &hosted.topic, hosted.at).is_err() {
+            // If this fails too, the next start finds the directory again.
+            let _ = self.store.keep_as_stray(&old.path);
+            return;
+        }
         let path = self.store.mark_deleted(&old.path);
         self.discard(rt, Duration::ZERO, Garbage::Directory(path));
     }
@@ -268,11 +280,13 @@ impl<H: Clone> LogManager<H> {
             seeded_bug!(self.config, SetAsideLogForgotten => let is_replaced = true);
 
             if is_replaced {
-                self.delete_set_aside(rt, old);
+                self.delete_set_aside(rt, hosted, old);
             } else {
                 let stray = self.store.keep_as_stray(&old.path)?;
-                reason +=
-                    &format!("; {} is kept, because it may hold records that are lost", stray.display());
+                reason += &format!(
+                    "; {} is kept, because it may hold records that are lost, which `minikafka log dump --export` prints",
+                    stray.display()
+                );
             }
             copying.set_aside.pop();
         }

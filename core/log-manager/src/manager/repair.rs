@@ -287,7 +287,7 @@ impl<H: Clone> LogManager<H> {
             }
             Step::Follow { log_start, salvage } => {
                 let copying = logs.copying_of(hosted);
-                self.delete_set_aside_below(rt, copying, log_start);
+                self.delete_set_aside_below(rt, copying, hosted, log_start);
                 if let Some(salvage) = salvage {
                     self.append_set_aside(rt, copying, hosted, &salvage)?;
                 }

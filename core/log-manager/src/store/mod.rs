@@ -22,6 +22,7 @@ use minikafka_model::{
 use minikafka_storage::{
     Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, Leftovers, LogDirectory,
     LogError, META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionDir, RECOVERY_POINT_CHECKPOINT,
+    move_torn_files,
 };
 
 use crate::config::{LogManagerConfig, SeededBug};
@@ -257,6 +258,16 @@ impl Store {
     /// then left over from an earlier pass of a copy.
     pub(crate) fn has_been_renamed(&self, copy: &Path) -> bool {
         ["-stray", "-delete"].iter().any(|suffix| self.exists(&renamed_copy(copy, suffix)).unwrap_or(false))
+    }
+
+    /// Moves the `*.torn` files of a `*-damaged` directory to the partition's current one.
+    pub(crate) fn take_over_torn_files(
+        &self,
+        copy: &Path,
+        topic: &str,
+        at: TopicPartition,
+    ) -> Result<(), LogError> {
+        move_torn_files(&*self.disk, copy, &self.path_of(topic, at.partition))
     }
 
     /// Renames a `*-damaged` directory to `*-delete`, and returns the path to remove. Otherwise a restart

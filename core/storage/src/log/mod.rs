@@ -51,6 +51,7 @@ pub use sync::SyncUpto;
 pub use sync_plan::{SyncInProgress, SyncPlan, Synced};
 pub use tail_cache::TailCache;
 pub use time::TimeHit;
+pub use torn_tail::move_torn_files;
 pub use truncate::Truncated;
 
 use std::path::Path;

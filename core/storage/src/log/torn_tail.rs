@@ -11,7 +11,8 @@ use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 
 use super::recovery::TornTail;
-use crate::disk::OpenMode;
+use crate::disk::{Disk, OpenMode};
+use crate::dump::is_torn;
 use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 
@@ -43,6 +44,32 @@ pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>
     }
     torn.kept.sort();
     Ok(())
+}
+
+/// Moves the `*.torn` files of a directory that is about to be deleted to the one that replaces it.
+///
+/// # Errors
+/// A disk operation fails. Some files may have been moved.
+pub fn move_torn_files(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), LogError> {
+    let mut entries = disk.list(from).at(DiskOp::List, from)?;
+    entries.retain(|entry| is_torn(Path::new(&entry.name)));
+    if entries.is_empty() {
+        return Ok(());
+    }
+
+    for entry in entries {
+        let mut target = to.join(&entry.name);
+        let (offset, numbered) = entry.name.split_once('.').unwrap_or_default();
+        let suffix = numbered.split_once('.').map_or(numbered, |(_, suffix)| suffix);
+        let mut number = 0_u64;
+        while disk.exists(&target).at(DiskOp::List, &target)? {
+            target = to.join(format!("{offset}.{number}.{suffix}"));
+            number += 1;
+        }
+        let path = from.join(&entry.name);
+        disk.rename(&path, &target).at(DiskOp::Rename, &path)?;
+    }
+    disk.sync_dir(to).at(DiskOp::SyncDir, to)
 }
 
 /// Whether the bytes after the bad batch hold a plausible header. A record value may look like one, which

@@ -82,3 +82,26 @@ fn the_log_start_survives_a_crash_and_follows_a_truncation() {
     let (log, _) = open(&disk, Opening { start_offset: Some(Offset(7)), ..unclean(0) });
     assert_eq!(log.start_offset(), Offset(3), "the checkpoint is stale");
 }
+
+#[test]
+fn moved_files_replace_none_and_outlast_a_power_loss() {
+    let disk = new_disk();
+    let old = Path::new("/data/old");
+    for (dir, content) in [(old, b"old"), (Path::new(DIR), b"new")] {
+        disk.create_dir(dir).unwrap();
+        for name in ["7.0.torn", "7.1.torn", "7.0.unconfirmed.torn", "7.log"] {
+            disk.put(&dir.join(name), content);
+        }
+    }
+    disk.sync_dir(Path::new("/data")).unwrap();
+
+    move_torn_files(&disk, old, Path::new(DIR)).unwrap();
+    disk.remove_dir(old).unwrap();
+    disk.power_loss(Unsynced::Lost);
+    for name in ["7.0.torn", "7.1.torn", "7.0.unconfirmed.torn", "7.log"] {
+        assert_eq!(disk.content(&Path::new(DIR).join(name)).unwrap(), b"new");
+    }
+    for name in ["7.2.torn", "7.3.torn", "7.1.unconfirmed.torn"] {
+        assert_eq!(disk.content(&Path::new(DIR).join(name)).unwrap(), b"old");
+    }
+}
