@@ -32,7 +32,8 @@ impl Event {
             }) => {
                 let text = format!(
                     "lost committed records of {topic}-{partition}: it truncated to offset {to}, below the high watermark \
-                     {high_watermark}, because its leader lacks them. If there was space, they are in its *.torn files"
+                     {high_watermark}, because its leader lacks them. If there was space, they are in its *.torn files, \
+                     which `minikafka log dump --export` prints"
                 );
                 Some((topic, *partition, text))
             }
@@ -44,7 +45,7 @@ impl Event {
             }) => {
                 let text = format!(
                     "may have lost committed records of {topic}-{partition}: it truncated from offset {from} to {to} after \
-                     an unclean election"
+                     an unclean election. `minikafka log dump --export` prints what it kept in its *.torn files"
                 );
                 Some((topic, *partition, text))
             }

@@ -838,11 +838,11 @@ catalog! {
         summary: "A broker keeps directories that it no longer serves",
         effect: "They take disk space, and neither retention nor the broker ever deletes them.",
         fix: "Delete the *-stray directories once you know that no records are missing; the broker may keep \
-              running. After a repair or a restore they may hold the only copy; see \"Cleaning up\" in \
-              docs/operating/damage.md.",
+              running. After a repair or a restore they may hold the only copy, which \
+              `minikafka log dump --export DIRECTORY` prints; see \"Cleaning up\" in docs/operating/damage.md.",
         zh: "broker 保留着不再提供服务的目录",
         zh_effect: "它们占用磁盘空间，保留期清理和 broker 都不会删除它们。",
-        zh_fix: "确认没有记录缺失后，删除这些 *-stray 目录，无需停止 broker。在修复或恢复之后，它们可能存有唯一的副本；参见 docs/operating/damage.md 中的“Cleaning up”。",
+        zh_fix: "确认没有记录缺失后，删除这些 *-stray 目录，无需停止 broker。在修复或恢复之后，它们可能存有唯一的副本，可用 `minikafka log dump --export DIRECTORY` 导出；参见 docs/operating/damage.md 中的“Cleaning up”。",
     }
     LargestTopic = "largest_topic" in BeDeleted {
         summary: "The largest topic",

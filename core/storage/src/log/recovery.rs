@@ -37,6 +37,7 @@ pub struct TornTail {
 
 impl fmt::Display for TornTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const HOW_TO_READ: &str = "which `minikafka log dump --export` prints";
         let TornTail { path, position, offset, bytes, why, .. } = self;
         write!(f, "{bytes} bytes of {} from {position} on ({why})", path.display())?;
         if !self.later_segments.is_empty() {
@@ -50,11 +51,14 @@ impl fmt::Display for TornTail {
                 write!(f, ". There was no space to keep the batches that followed")
             }
             [] => Ok(()),
-            [only] => write!(f, ". The batches that followed are kept in {}", only.display()),
+            [only] => write!(f, ". The batches that followed are kept in {}, {HOW_TO_READ}", only.display()),
             [first, rest @ ..] => {
                 let first = first.display();
                 let count = rest.len();
-                write!(f, ". The batches that followed are kept in {first} and {count} more *.torn files")
+                write!(
+                    f,
+                    ". The batches that followed are kept in {first} and {count} more *.torn files, {HOW_TO_READ}"
+                )
             }
         }
     }
