@@ -166,7 +166,7 @@ impl Explainer {
         let replica = hosted.as_ref().map(|hosted| self.replica(hosted, query, now));
         let mut refused_topics = self.diagnostics.refused_topics.concerning(&query.topic, now);
         refused_topics.retain(|name, _| image.topic_id(name).is_none());
-        let blocked = self.blocked_repairs();
+        let blocked = self.blocked_repairs(hosted.as_ref().map(|hosted| hosted.at));
         // A query of the cluster shows the reason of one, which often holds for all.
         let described = if query.topic.is_empty() { blocked.first() } else { hosted.as_ref() };
         BrokerDiagnostics {
@@ -207,11 +207,11 @@ impl Explainer {
         }
     }
 
-    /// Some replicas whose repair is blocked. The many of internal topics come last.
-    fn blocked_repairs(&self) -> Vec<Arc<Partition>> {
+    /// Some replicas whose repair is blocked. The `queried` one comes first, and the many of internal topics last.
+    fn blocked_repairs(&self, queried: Option<TopicPartition>) -> Vec<Arc<Partition>> {
         let mut blocked =
             Vec::from_iter(self.logs.blocked_repairs().into_iter().filter_map(|at| self.partitions.get(at)));
-        blocked.sort_by_key(|hosted| hosted.topic.starts_with("__"));
+        blocked.sort_by_key(|hosted| (Some(hosted.at) != queried, hosted.topic.starts_with("__")));
         blocked.truncate(MAX_BLOCKED_REPAIRS);
         blocked
     }
@@ -307,11 +307,13 @@ impl Explainer {
     /// Some partitions of a topic whose local replica is offline or waits for a follower.
     fn troubled_partitions(&self, image: &Image, topic: &str, now: Mono) -> Vec<i32> {
         let Some(topic) = image.topic_by_name(topic) else { return Vec::new() };
+        let blocked = self.logs.blocked_repairs();
         let is_troubled = |partition: &PartitionIndex| {
             let hosted = self.partitions.get(TopicPartition { topic: topic.id, partition: *partition });
             hosted.is_some_and(|hosted| {
                 let (status, _) = hosted.status(image);
                 status.offline_reason.is_some()
+                    || blocked.contains(&hosted.at)
                     || hosted.slow_time(IoKind::Write).is_some()
                     || waits_for_joining(&status)
                     || !late_followers(&status, now).is_empty()

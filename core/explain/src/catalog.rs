@@ -214,10 +214,10 @@ catalog! {
     }
     ReplicaOffline = "replica_offline" in Write for Cause::ReplicaOffline {
         summary: "A leader's log is offline",
-        effect: "Writes fail with KAFKA_STORAGE_ERROR.",
+        effect: "Writes fail with KAFKA_STORAGE_ERROR, or consumers stop at the damage.",
         fix: "Remove the cause that the broker names; see docs/operating/damage.md.",
         zh: "leader 的日志已离线",
-        zh_effect: "写入会以 KAFKA_STORAGE_ERROR 失败。",
+        zh_effect: "写入会以 KAFKA_STORAGE_ERROR 失败，或者消费者停在损坏处。",
         zh_fix: "排除 broker 给出的原因；参见 docs/operating/damage.md。",
     }
     IsrTooSmall = "isr_too_small" in Write for Cause::IsrTooSmall {

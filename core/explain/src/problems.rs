@@ -74,18 +74,31 @@ fn awaited_directories(view: &ClusterView<'_>) -> Vec<Problem> {
 
         waiting.sort_by_key(|(key, _)| (key.starts_with("__"), *key));
         let partitions = some_names(&Vec::from_iter(waiting.iter().map(|(key, _)| partition_name(key))));
-        let brokers = BTreeSet::from_iter(waiting.iter().flat_map(|(_, it)| &it.brokers));
-        let brokers = names(&Vec::from_iter(brokers));
-        let (holders, election) = if is_every_replica {
-            (format!("Any records of {partitions} are only in their previous ones"), "empty")
+        let brokers = Vec::from_iter(BTreeSet::from_iter(waiting.iter().flat_map(|(_, it)| &it.brokers)));
+
+        // With `--all`, an unclean election would also cut partitions whose leader is merely down.
+        let election =
+            if is_every_replica { "--all --type empty" } else { "TOPIC -p PARTITION --type unclean" };
+        let text = if let [broker] = brokers[..] {
+            format!(
+                "Broker {broker} is still on a new data directory. Its previous one may have the only copies of \
+                 records of {partitions}, so these partitions wait. Restart the broker on that directory: check \
+                 log.dirs and its mount. If it is gone for good, accept the loss with `minikafka leader elect \
+                 {election}`."
+            )
         } else {
-            (format!("Their previous ones may have the only copies of records of {partitions}"), "unclean")
+            let holders = if is_every_replica {
+                format!("Any records of {partitions} are only in their previous ones")
+            } else {
+                format!("Their previous ones may have the only copies of records of {partitions}")
+            };
+            format!(
+                "Brokers {} have started on new data directories. {holders}, so these partitions wait. Restart \
+                 the brokers on those directories: check log.dirs and its mount. If they are gone for good, accept \
+                 the loss with `minikafka leader elect {election}`.",
+                names(&brokers)
+            )
         };
-        let text = format!(
-            "Brokers {brokers} have started on new data directories. {holders}, so these partitions wait. Restart \
-             the brokers on those directories: check log.dirs and its mount. If they are gone for good, accept the \
-             loss with `minikafka leader elect --all --type {election}`."
-        );
         Some(Problem { cause: Cause::ReplicaOffline, node: None, text })
     };
     [true, false].into_iter().filter_map(describe).collect()
@@ -225,7 +238,24 @@ impl ClusterView<'_> {
             let (cause, why) = self.out_of_sync(leader, follower);
             Some(on_broker(id, cause, format!("Broker {id} is out of sync and {why}.")))
         });
-        self.leader_disk_problem().into_iter().chain(followers).chain(self.isr_change_problem()).collect()
+        let own = self.damage_problem().into_iter().chain(self.leader_disk_problem());
+        own.chain(followers).chain(self.isr_change_problem()).collect()
+    }
+
+    /// Damage in older records leaves the log writable, so the verdict on a write does not show it.
+    fn damage_problem(&self) -> Option<Problem> {
+        let (broker, replica) = self.leading()?;
+        let at = self.at();
+        if replica.offline_because.is_some() || !broker.blocked_repairs.contains(&at) {
+            return None;
+        }
+
+        let text = format!(
+            "Broker {} has the only eligible replica of {at}, which is damaged, so consumers stop there (see \"A \
+             blocked repair\" in docs/operating/damage.md).",
+            broker.id
+        );
+        Some(on_broker(broker.id, Cause::ReplicaOffline, text))
     }
 
     pub(crate) fn leader_disk_problem(&self) -> Option<Problem> {

@@ -72,6 +72,8 @@ pub(crate) struct Leader {
     pub(crate) seeking_successor_since: Mono,
     /// On a read-only leader: the followers that have reported a [new](crate::Replica::mark_new) log.
     pub(crate) new_followers: BTreeSet<BrokerId>,
+    /// On a read-only leader: whether two logs have been new at once, its own included.
+    pub(crate) has_seen_several_new_logs: bool,
     /// On a read-only leader: whether the operator has given up the directories that preceded the new logs.
     pub(crate) is_released: bool,
 }
@@ -117,6 +119,7 @@ impl Leader {
             reported_ends: BTreeMap::new(),
             seeking_successor_since: now,
             new_followers: BTreeSet::new(),
+            has_seen_several_new_logs: false,
             is_released: false,
         }
     }

@@ -7,9 +7,11 @@
 //! 2. Broker 3 gets its volume back. It has the newest log of the three, and takes over.
 //! 3. Brokers 1 and 2 get theirs back, and truncate `x`.
 //!
-//! Every committed record is on `min.insync.replicas` replicas. While fewer logs than that are new, one of the
-//! others has it. Otherwise the leader waits, until directories return or the operator gives them up. One new log
-//! alone never blocks a partition, because that is how a failed disk is replaced.
+//! With `min.insync.replicas` of two or more, every committed record is on two replicas. While at most one log is
+//! new, another has it. Otherwise the leader waits, until directories return or the operator gives them up.
+//!
+//! One new log alone never blocks a partition, because that is how a failed disk is replaced. But the last of several
+//! is no such disk. With a minimum of one it may hide the only copy, so the leader goes on waiting for it.
 
 use std::fmt;
 
@@ -25,7 +27,7 @@ use crate::state::ReplicaState;
 /// The replicas of a partition that are on new directories, if they are too many to go on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewDirectories {
-    /// At least two, in ascending order.
+    /// In ascending order.
     pub brokers: Vec<BrokerId>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
@@ -115,17 +117,34 @@ impl Leader {
             return None;
         }
 
+        let brokers = self.brokers_with_new_logs(replica);
+        let may_be_replaced_disk = !self.has_seen_several_new_logs;
+        seeded_bug!(replica.config, LastNewLogTakenForReplacedDisk => let may_be_replaced_disk = true);
+        // A minimum above two proves nothing: it may have risen with a reassignment since the records were committed.
+        let too_many = if may_be_replaced_disk || replica.effective_min_isr() > 1 { 2 } else { 1 };
+        seeded_bug!(replica.config, FirstReturnedDirectoryTakesOver => let too_many = replica.replicas.len());
+        let is_every_replica = brokers.len() == replica.replicas.len();
+        (brokers.len() >= too_many).then_some(NewDirectories { brokers, is_every_replica })
+    }
+
+    /// Notes whether a follower's log is new.
+    pub(crate) fn record_new_log(&mut self, replica: &ReplicaState, follower: BrokerId, is_new: bool) {
+        if is_new {
+            self.new_followers.insert(follower);
+        } else {
+            self.new_followers.remove(&follower);
+        }
+        self.has_seen_several_new_logs |= self.brokers_with_new_logs(replica).len() > 1;
+    }
+
+    fn brokers_with_new_logs(&self, replica: &ReplicaState) -> Vec<BrokerId> {
         let followers = self.followers.keys().filter(|id| self.new_followers.contains(id));
         let mut brokers = Vec::from_iter(followers.copied());
         if replica.is_new {
             brokers.push(replica.broker_id);
             brokers.sort_unstable();
         }
-
-        let too_many = replica.effective_min_isr().max(2);
-        seeded_bug!(replica.config, FirstReturnedDirectoryTakesOver => let too_many = replica.replicas.len());
-        let is_every_replica = brokers.len() == replica.replicas.len();
-        (brokers.len() >= too_many).then_some(NewDirectories { brokers, is_every_replica })
+        brokers
     }
 
     fn give_up_directories(&mut self, replica: &ReplicaState, scope: ReleaseScope) -> Option<Release> {
@@ -144,26 +163,42 @@ impl Leader {
 }
 
 impl NewDirectories {
-    /// The brokers in a sentence, as `brokers 1, 2 and 3`.
+    /// The brokers in a sentence, as `broker 3` or `brokers 1, 2 and 3`.
     pub fn names(&self) -> String {
         let mut ids = Vec::from_iter(self.brokers.iter().map(BrokerId::to_string));
         let last = ids.pop().unwrap_or_default();
-        format!("brokers {} and {last}", ids.join(", "))
+        if ids.is_empty() {
+            format!("broker {last}")
+        } else {
+            format!("brokers {} and {last}", ids.join(", "))
+        }
     }
 }
 
 /// Says why the partition waits, and the two ways out.
 impl fmt::Display for NewDirectories {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let [broker] = self.brokers[..] {
+            return write!(
+                f,
+                "broker {broker} is still on a new data directory, and its previous one may have the only copies of \
+                 committed records. Restart it on that: check log.dirs and its mount. If it is gone for good, run \
+                 `minikafka leader elect TOPIC -p PARTITION --type unclean`"
+            );
+        }
+
         let (holders, election) = if self.is_every_replica {
-            ("any records are only in their previous ones", "empty")
+            ("any records are only in their previous ones", "--all --type empty")
         } else {
-            ("their previous ones may have the only copies of committed records", "unclean")
+            (
+                "their previous ones may have the only copies of committed records",
+                "TOPIC -p PARTITION --type unclean",
+            )
         };
         write!(
             f,
             "{} have started on new data directories, so {holders}. Restart them on those: check log.dirs and \
-             its mount. If those are gone for good, run `minikafka leader elect --all --type {election}`",
+             its mount. If those are gone for good, run `minikafka leader elect {election}`",
             self.names()
         )
     }

@@ -92,6 +92,8 @@ pub enum SeededBug {
     NewLogsTakeOver,
     /// A succession goes on as soon as one replica has its directory back.
     FirstReturnedDirectoryTakesOver,
+    /// A succession that has waited for several directories goes on without the last, whatever the minimum ISR.
+    LastNewLogTakenForReplacedDisk,
 }
 
 impl SeededBug {

@@ -151,11 +151,7 @@ impl Leader {
 
         let reported = replica.reported_end(fetch);
         self.reported_ends.insert(fetch.broker, reported);
-        if fetch.is_new {
-            self.new_followers.insert(fetch.broker);
-        } else {
-            self.new_followers.remove(&fetch.broker);
-        }
+        self.record_new_log(replica, fetch.broker, fetch.is_new);
 
         let is_successor = self.isr.is_alone()
             && self.has_waited_for_reports(now, severity)

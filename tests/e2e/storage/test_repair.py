@@ -148,6 +148,7 @@ def test_a_sole_replica_with_an_unreadable_batch_keeps_working(c, topic):
     assert contents(directory).startswith(before)
     following = f"up to {len(VALUES) + 1 - bad} records follow the damage (offsets {bad} to {len(VALUES)})"
     lab.eventually("explain counts the new record too", lambda: following in explanation(c, topic), 30)
+    assert f"replica of {topic}-0, which is damaged, so consumers stop there" in explanation(c, topic)
     assert f"up to {len(VALUES) - bad} records follow the damage" in node.log()
     topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": after}]}]
     ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})

@@ -104,6 +104,21 @@ def test_a_volume_that_is_behind_does_not_lead_although_it_returns_first(c):
     assert_nothing_is_lost(c, RECORDS)
 
 
+@pytest.mark.slow
+def test_with_a_minimum_of_one_the_last_volume_is_awaited(c):
+    assert configure(c.brokers[1], TOPIC, "t", min_insync_replicas="1")[0] == 0
+    c.brokers[1].stop()
+    c.brokers[2].stop()
+    produce(c, "t", VALUES[100:])
+    volumes = start_without_volumes(c, [1, 2, 3])
+
+    remount(c, volumes, 1)
+    remount(c, volumes, 2)
+    await_explanation(c, "Broker 3 is still on a new data directory")
+    remount(c, volumes, 3)
+    assert_nothing_is_lost(c, RECORDS)
+
+
 def test_one_command_releases_what_was_wiped_on_purpose(c):
     c.create("sole", [[2]])
     Group(c, "readers").commit_eventually("t", 42)
@@ -115,10 +130,11 @@ def test_one_command_releases_what_was_wiped_on_purpose(c):
         f"{name}: elected" for name in [*(f"__consumer_offsets-{n}" for n in range(3)), "t-0"]
     )
     run(c, "wait healthy --timeout 60s")
-    explanation = run(c, "explain t", code=None)
-    assert "may have lost committed records of t-0" in explanation and "ever been stored" not in explanation
 
     for topic in ("t", "sole"):
+        explanation = run(c, f"explain {topic}", code=None)
+        assert f"may have lost committed records of {topic}-0" in explanation
+        assert "ever been stored" not in explanation
         produce(c, topic, [b"new"])
         assert read_all(c.bootstrap, topic) == [(0, b"new")]
     Group(c, "readers").commit_eventually("t", 1)

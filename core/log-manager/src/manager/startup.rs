@@ -83,7 +83,7 @@ impl<H: Clone> LogManager<H> {
 
         self.reclaim_shared_directories(rt, &image, &mut partitions);
         let LoadPlan { sources, wiped_leaders, mut copying } =
-            self.plan_load(rt, &image, &mut partitions, &damaged, wiped, is_older_copy);
+            self.plan_load(rt, &image, &mut partitions, &damaged, wiped, has_stale_marker);
         // These entries tell the next start, too, that the logs are missing.
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
             self.directory_error(rt, &error);
@@ -170,10 +170,11 @@ impl<H: Clone> LogManager<H> {
         directories: &mut BTreeMap<CheckpointName, PartitionDir>,
         damaged: &[DamagedCopy],
         wiped: bool,
-        is_older_copy: bool,
+        has_stale_marker: bool,
     ) -> LoadPlan {
-        // A wiped disk or a backup can lack a log without any checkpoint entry to show it.
-        let may_lack_logs = wiped || is_older_copy;
+        // A wiped disk or a backup can lack a log without any checkpoint entry to show it. So can an outdated copy,
+        // but that may be only an interrupted start. Its missing logs are created, and wait as briefly as the others.
+        let may_lack_logs = wiped || has_stale_marker;
         seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
 
         let mut plan = LoadPlan::default();
@@ -199,6 +200,9 @@ impl<H: Clone> LogManager<H> {
                     let reason =
                         "The log directory is new and there is no other replica; starting empty".to_owned();
                     rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
+                    let reason = "the broker has started on a new data directory, so any records of this sole \
+                                  replica are only in its previous one";
+                    rt.emit(LogEvent::records_lost(topic, at, reason.to_owned()));
                     Source::New
                 }
                 _ => Source::New,

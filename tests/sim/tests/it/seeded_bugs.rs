@@ -135,6 +135,7 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (Replication::FormerDirectoryStopsWaiting, former_directories::crash_while_waiting(), STALE_READ),
         (Replication::NewLogsTakeOver, wrong_directories::all_volumes_missing([1, 2, 3]), LOSS),
         (Replication::FirstReturnedDirectoryTakesOver, wrong_directories::stale_volume_returns_first(), LOSS),
+        (Replication::LastNewLogTakenForReplacedDisk, wrong_directories::only_copy_returns_last(), LOSS),
         (Replication::OldTailCommitted, former_directories::late_follower("1"), STALE_READ),
         (Replication::OlderCopyComparedByLength, restores::restored_tail(), STALE_READ),
         (Replication::ReadWhileAwaitingFollowers, restores::restored_tail(), STALE_READ),

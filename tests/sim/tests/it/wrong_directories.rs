@@ -85,6 +85,7 @@ pub(crate) fn stale_volume_returns_first() -> Schedule {
     Schedule::new(THREE_BROKERS, |run| {
         leave_broker_3_behind(run)?;
         let mut volumes = start_without(run, &[1, 2, 3])?;
+        run.until("the partition waits", |it| it.awaits_directories())?;
         remount(run, &mut volumes, 3)?;
         let_time_pass(run)?;
         run.expect("its copy is not safe to stop", |it| !it.is_safe_to_stop(3))?;
@@ -93,6 +94,31 @@ pub(crate) fn stale_volume_returns_first() -> Schedule {
         remount(run, &mut volumes, 2)?;
         await_recovery(run, 10)
     })
+}
+
+#[test]
+fn with_a_minimum_of_one_the_wait_lasts_until_every_volume_is_back() {
+    only_copy_returns_last().check();
+}
+
+pub(crate) fn only_copy_returns_last() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.be_careless();
+        run.crash(2)?;
+        run.crash(3)?;
+        run.write(5)?;
+        run.crash(1)?;
+        let mut volumes = start_without(run, &[1, 2, 3])?;
+        run.until("the partition waits", |it| it.awaits_directories())?;
+
+        remount(run, &mut volumes, 2)?;
+        remount(run, &mut volumes, 3)?;
+        let_time_pass(run)?;
+        remount(run, &mut volumes, 1)?;
+        await_recovery(run, 10)
+    })
+    .with_config("min.insync.replicas", "1")
 }
 
 #[test]
@@ -239,6 +265,28 @@ fn an_interrupted_start_waits_only_briefly_for_followers_that_stay_down() {
         run.start(1)?;
         run.until("its log is in doubt", |it| it.damage(1) == Some(Severity::Outdated))?;
         run.expect("it has said so", |it| it.has_seen(Event::OutdatedDirectoryMarked))?;
+        run.within(LONG, "it leads alone", |it| it.takes_writes(1))
+    })
+    .with_config("min.insync.replicas", "1")
+    .check();
+}
+
+/// The directory has missed a registration and lacks a log, as if the partition had been created while the broker hung.
+#[test]
+fn a_log_that_an_outdated_directory_lacks_waits_only_briefly_too() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.reassign(&[2, 3])?;
+        run.until("it is moved away", |it| it.replicas() == [2, 3])?;
+        let_time_pass(run)?;
+        run.stop(1)?;
+        let without_log = run.back_up(1);
+        run.start(1)?;
+        run.reassign(&[1, 2, 3])?;
+        await_recovery(run, 0)?;
+
+        [2, 3, 1].into_iter().try_for_each(|broker| run.stop(broker))?;
+        run.swap_disk(1, Some(without_log))?;
+        run.start(1)?;
         run.within(LONG, "it leads alone", |it| it.takes_writes(1))
     })
     .with_config("min.insync.replicas", "1")
