@@ -129,7 +129,7 @@ impl Draft<'_> {
                     ErrorCode::DuplicateBrokerRegistration,
                     format!(
                         "another process is registered as broker {}; its session expires in {} ms unless it \
-                         sends a heartbeat",
+                         sends a heartbeat. If this repeats, check that the two do not share a node.id",
                         request.broker,
                         left.as_millis()
                     ),

@@ -144,8 +144,12 @@ impl Sessions {
             session.epoch, epoch,
             "an earlier incarnation never renews the session of a later one"
         );
-        session.contact = session.contact.max(at);
-        session.was_renewed = false;
+
+        // The runtime reports a broker's last heartbeat again and again.
+        if at > session.contact {
+            session.contact = at;
+            session.was_renewed = false;
+        }
         session
     }
 

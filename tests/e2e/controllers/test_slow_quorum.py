@@ -1,7 +1,9 @@
 """Controllers that are far apart, with the default timers. The simulator adds slow syncs and pauses."""
 
+import time
+
 import pytest
-from cluster import Cluster, eventually
+from cluster import LAB, Cluster, eventually
 from deployment import Deployment
 from lab_client import Lab
 from slow_links import SlowLink
@@ -96,6 +98,23 @@ def test_distant_combined_nodes_settle_on_a_new_controller(c):
     eventually("it is in sync again", lambda: len(isr()) == 3, 90)
     assert terms(others) == after
     assert not any("Taking over" in node.log() for node in nodes)
+
+
+@pytest.mark.no_stall
+def test_a_controller_that_is_paused_again_and_again_fences_a_silent_broker():
+    with Cluster("--controllers=1", timers=LAB) as cluster:
+        cluster.create("orders", [[1, 2, 3]])
+        controller = cluster.controllers[101]
+        cluster.brokers[1].pause()
+
+        # It runs for 8 s in all, but never for a whole session of 3 s.
+        for _ in range(8):
+            controller.pause()
+            time.sleep(2.5)
+            controller.go_on()
+            time.sleep(1)
+        assert cluster.partition("orders", at=2)["isr"] == [2, 3]
+        cluster.brokers[1].go_on()
 
 
 @pytest.mark.parametrize(

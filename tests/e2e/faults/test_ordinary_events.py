@@ -78,7 +78,7 @@ def test_a_paused_controller_fences_only_the_broker_that_stays_silent():
 
         # It has looked at the sessions before a heartbeat can arrive.
         controller.go_on()
-        eventually("a decision", lambda: any(it in controller.log() for it in ("start again", "Fencing")), 30)
+        eventually("a decision", lambda: any(it in controller.log() for it in ("was paused", "Fencing")), 30)
         c.brokers[1].go_on()
 
         eventually("broker 2 is fenced", lambda: c.partition("t", 1, at=1)["leader"] == 1, 30)

@@ -1,12 +1,13 @@
 //! A controller process: connects the production [`Engine`] to the simulated network.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_control::{Command, ControlConfig, Response};
-use minikafka_model::{ControllerId, ErrorCode, Founding, Mono};
+use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, ErrorCode, Founding, Mono};
 use minikafka_quorum::{
     self as quorum, ControllerEvent, Engine, EngineConfig, Output, Pulse, QuorumError, QuorumEvent, Request,
 };
@@ -35,6 +36,8 @@ pub(crate) struct Controller {
     pub(crate) hung_at: Option<Pulse>,
     /// While the engine waits for a slow sync: the inputs that have arrived.
     held_by_sync: Option<Vec<Input>>,
+    /// The arrival of each broker's last heartbeat.
+    contacts: BTreeMap<BrokerId, (Mono, BrokerEpoch)>,
     subscriptions: Vec<Subscription>,
     timers: Timers,
 }
@@ -101,6 +104,7 @@ impl Controller {
             exited: false,
             hung_at: None,
             held_by_sync: None,
+            contacts: BTreeMap::new(),
             subscriptions: Vec::new(),
             timers: Timers::default(),
         })
@@ -212,6 +216,10 @@ impl Controller {
                 return self.engine.close();
             }
         }
+        // Like the Raft thread, it reports every broker's last heartbeat in each round.
+        for (broker, (at, epoch)) in &self.contacts {
+            self.engine.broker_contact(*at, *broker, *epoch);
+        }
         self.engine.poll(now)?;
         // With nothing to fsync the call takes no time, but it may write a snapshot.
         if sync || !self.engine.needs_sync() { self.engine.sync(now) } else { Ok(()) }
@@ -253,6 +261,7 @@ impl Controller {
                 }
                 if let Command::Heartbeat(heartbeat) = &*command {
                     self.engine.broker_contact(now, heartbeat.from.broker, heartbeat.from.epoch);
+                    self.contacts.insert(heartbeat.from.broker, (now, heartbeat.from.epoch));
                 }
                 quorum::Input::Command(Request { command: *command, deadline, reply: (from, call) })
             }

@@ -66,7 +66,7 @@ impl<R> Engine<R> {
         }
 
         let text = format!(
-            "controller {} was paused or waited for its disk for {} ms, so the sessions of all brokers start again",
+            "controller {} was paused or waited for its disk for {} ms, which does not count as the brokers' silence",
             self.directory.config.id,
             late.as_millis()
         );

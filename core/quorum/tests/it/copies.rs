@@ -52,9 +52,9 @@ fn a_segment_inside_the_current_one_is_passed_over() {
         disk.put(&name(0), &batches[..last].concat());
         disk.put(&name(last), &batches[last]);
 
-        for base in 1..last {
+        for (base, batch) in batches.iter().enumerate().take(last).skip(1) {
             let first_pass = SimDisk::new();
-            first_pass.put(&name(base), &batches[base]);
+            first_pass.put(&name(base), batch);
             cluster.disks[0] = copy(&disk);
             check_start(&mut cluster, &first_pass);
         }
