@@ -215,6 +215,7 @@ impl ClusterService {
             caller.broker,
             Contact {
                 epoch: BrokerEpoch(epoch),
+                term: self.shared.published.load().quorum.term,
                 at: now.mono,
                 wall: now.wall,
                 directory: caller.directory,

@@ -135,9 +135,10 @@ impl DiagnosticsService {
         let liveness = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
             id: broker.id,
             fenced: broker.fenced,
+            // Since an earlier term, the broker may have sent its heartbeats to another controller.
             heard_ms_ago: contacts
                 .get(&broker.id)
-                .filter(|contact| contact.epoch == broker.epoch)
+                .filter(|contact| contact.epoch == broker.epoch && contact.term == published.quorum.term)
                 .map(|contact| ms(now.since(contact.at))),
             session_left_ms: published.sessions.get(&broker.id).copied().flatten().map(ms),
         };

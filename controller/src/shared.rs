@@ -17,7 +17,7 @@ use minikafka_control::Duplicate;
 use minikafka_explain::{RefusalReason, RefusedNode, WaitingDuplicate};
 use minikafka_metadata::Image;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, WallMs,
+    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, Term, WallMs,
 };
 use minikafka_node::{Clock, ClusterIdentity, EventRing, Faults};
 use minikafka_quorum::{
@@ -89,6 +89,8 @@ impl WorkQueue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Contact {
     pub(crate) epoch: BrokerEpoch,
+    /// The quorum's term at that time.
+    pub(crate) term: Term,
     /// When it arrived.
     pub(crate) at: Mono,
     /// The same moment on the wall clock, for DescribeQuorum.
@@ -326,6 +328,7 @@ mod tests {
         let now = Mono(0).after(UNREGISTERED_CONTACT_LIFETIME);
         let contact = |at| Contact {
             epoch: BrokerEpoch(1),
+            term: Term(1),
             at,
             wall: WallMs(0),
             directory: DirectoryId(Uuid(1)),

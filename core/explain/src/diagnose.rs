@@ -119,7 +119,7 @@ impl ClusterView<'_> {
         } else {
             text += &format!(
                 "Broker {} holds every committed record and will be elected when it returns{}",
-                names(clean),
+                Vec::from_iter(clean.iter().map(ToString::to_string)).join(" or "),
                 if partition.elr.is_empty() { "" } else { " (it is in the ELR)" }
             );
         }

@@ -15,6 +15,8 @@ use crate::report::{
 pub const SLOW_APPEND_MS: u64 = 100;
 /// A working controller decides an ISR change well within this time.
 const STUCK_ISR_CHANGE_MS: u64 = 1000;
+/// With the default timers, a broker leaves a silent controller after 3 s, and the election may take until 4 s.
+const CONTROLLER_CHANGE_MS: u64 = 5000;
 
 /// The node reports, indexed for the checks.
 pub(crate) struct ClusterView<'a> {
@@ -173,7 +175,11 @@ impl<'a> ClusterView<'a> {
     /// Returns how long the broker has received no metadata, if a controller is there to send it.
     pub(crate) fn stale_metadata_ms(&self, broker: BrokerId) -> Option<u64> {
         let silence = self.brokers.get(&broker).filter(|it| it.has_stale_metadata())?.controller_silence_ms?;
-        (self.has_quorum() && self.active().is_some()).then_some(silence)
+
+        // The successor of a silent controller may be elected before the brokers have given up on that one.
+        let has_silent_controller = self.responding_voters < self.voters;
+        let is_changing_controller = has_silent_controller && silence < CONTROLLER_CHANGE_MS;
+        (self.has_quorum() && self.active().is_some() && !is_changing_controller).then_some(silence)
     }
 
     /// Returns the leader's ISR change if it is overdue although the controllers could decide it.

@@ -263,3 +263,16 @@ fn an_earlier_slow_append_does_not_hide_a_cut_link() {
     cluster.fetching().append_ms = 700;
     assert_eq!(cluster.diagnose().cause, Cause::LinkCut);
 }
+
+#[test]
+fn brokers_that_are_leaving_a_silent_controller_are_not_blamed() {
+    for (silence_ms, is_blamed) in [(3000, false), (6000, true)] {
+        let mut cluster = Cluster::healthy();
+        cluster.controllers.pop();
+        cluster.brokers[FOLLOWER].controller_silence_ms = Some(silence_ms);
+
+        let problems = minikafka_explain::node_problems(&cluster.reports());
+        assert!(problems.iter().any(|it| it.cause == Cause::ControllerSilent));
+        assert_eq!(problems.iter().any(|it| it.cause == Cause::MetadataStale), is_blamed, "{silence_ms} ms");
+    }
+}
