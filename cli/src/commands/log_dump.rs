@@ -10,11 +10,11 @@ use minikafka_kafka_tools::metadata_dump::{
 };
 use minikafka_kafka_tools::{RecordText, batch_text, dump_text};
 use minikafka_node::OsDisk;
-use minikafka_storage::KAFKA_METADATA_TOPIC;
 use minikafka_storage::dump::{
     BatchDump, DumpError, SalvageReader, Salvaged, batch_files, dump_file, is_set_aside, is_torn,
     offset_in_name,
 };
+use minikafka_storage::{KAFKA_METADATA_TOPIC, PARTITION_METADATA};
 use serde::Serialize;
 use serde_json::ser::Formatter;
 
@@ -59,7 +59,9 @@ fn files_at(path: &Path) -> Outcome<Vec<PathBuf>> {
 
     let controllers: Vec<String> =
         metadata_logs_in(path).iter().map(|node| node.display().to_string()).collect();
-    let advice = if controllers.is_empty() {
+    let advice = if path.join(PARTITION_METADATA).exists() {
+        "It holds a partition's current log, so name its *.torn or *.log files.".to_owned()
+    } else if controllers.is_empty() {
         format!("Name a file in it, such as its *.torn or *.log files. {WHERE_THE_LOG_IS}")
     } else {
         format!("Each controller has its own copy, so name one of: {}", controllers.join(", "))

@@ -44,7 +44,7 @@ fn a_kafka_segment_is_dumped_as_text_and_json() {
     let json = dump(&["--json"], &file);
     let stdout = String::from_utf8_lossy(&json.stdout);
     let first = stdout.lines().next().expect("a batch");
-    let batch: serde_json::Value = serde_json::from_str(first).expect("one object a line");
+    let batch: Value = serde_json::from_str(first).expect("one object a line");
     assert!(batch["partitionLeaderEpoch"].is_i64() && batch["isvalid"] == true, "{batch}");
 }
 

@@ -51,7 +51,7 @@ impl Source {
     pub(super) fn open(disk: &dyn Disk, path: &Path, purpose: Purpose) -> Result<Source, DumpError> {
         let mut reader = SalvageReader::open(disk, path)?;
         let first = loop {
-            match reader.next_part()? {
+            match reader.next_part_in_order()? {
                 Some(Salvaged::Intact(batch)) => break Some(key_of(&batch.header)),
                 Some(Salvaged::Damaged(_) | Salvaged::Invalid { .. }) => {}
                 None => break None,
@@ -145,7 +145,7 @@ impl<'a> Merge<'a> {
             skipped(Skipped { path: source.path.clone(), position, bytes, why: why.to_owned() });
         };
 
-        while let Some(part) = reader.next_part()? {
+        while let Some(part) = reader.next_part_in_order()? {
             match part {
                 Salvaged::Intact(batch) => {
                     let key = (Some(key_of(&batch.header)), source.purpose, index);

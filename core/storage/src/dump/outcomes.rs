@@ -12,11 +12,13 @@
 //! it is decided only by a marker that the new leader got before any other batch of that producer.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use minikafka_model::batch::{BatchHeader, Marker};
 use minikafka_model::{Offset, ProducerEpoch, ProducerId};
 
 use super::DumpError;
+use super::files::is_torn;
 use super::merge::{Merge, Merged, Purpose};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +38,14 @@ struct Open {
     last_offset: Offset,
     /// Whether the merged files have gone on with a log that lacks its last batch.
     was_cut: bool,
+    /// The logs that have the records of its latest batch; see [`log_of`].
+    logs: Vec<PathBuf>,
+}
+
+/// Names the log to which a file belongs. Segments are compacted together, but each `*.torn` file is from its own time.
+fn log_of(merged: &Merged<'_>) -> PathBuf {
+    let path = &*merged.source.path;
+    if is_torn(path) { path } else { path.parent().unwrap_or(path) }.to_owned()
 }
 
 /// The transactions that did not commit. Batches are numbered in the order of the export, duplicates included.
@@ -87,6 +97,9 @@ impl Tracker {
 
         let previous = self.previous.replace(header);
         if previous == Some(header) {
+            if let Some(open) = self.open_with_records(&header) {
+                open.logs.push(log_of(merged));
+            }
             return;
         }
         if let Some(previous) = previous {
@@ -105,11 +118,19 @@ impl Tracker {
         if let Some(number) = number {
             let first = self.open.get(&producer).map_or(number, |open| open.first);
             let last_offset = header.last_offset();
-            self.open.insert(
-                producer,
-                Open { epoch: header.producer_epoch, first, last: number, last_offset, was_cut: false },
-            );
+            let epoch = header.producer_epoch;
+            let open = Open { epoch, first, last: number, last_offset, was_cut: false, logs: Vec::new() };
+            self.open.insert(producer, open);
         }
+        if let Some(open) = self.open_with_records(&header) {
+            open.logs = vec![log_of(merged)];
+        }
+    }
+
+    /// The open transaction of which this batch has records.
+    fn open_with_records(&mut self, header: &BatchHeader) -> Option<&mut Open> {
+        let has_records = header.is_transactional() && !header.is_control() && header.count > 0;
+        if has_records { self.open.get_mut(&header.producer_id?) } else { None }
     }
 
     /// Compares the start of a batch with the offset that the previous one has `reached`.
@@ -118,10 +139,11 @@ impl Tracker {
         if base_offset < reached {
             self.open.values_mut().for_each(|open| open.was_cut |= open.last_offset >= base_offset);
         } else if base_offset > reached {
-            // Compaction keeps a marker as long as its records. It may have removed the batches that would
-            // show a marker to be another transaction's than the one that was cut.
+            // Compaction keeps a marker as long as its records, but only those in the same log. It may also have
+            // removed the batches that would show a marker to be another transaction's than the one that was cut.
             let may_lack_marker = merged.complete_from > reached;
-            self.give_up(|open| may_lack_marker || open.was_cut);
+            let log = log_of(merged);
+            self.give_up(|open| may_lack_marker || open.was_cut || !open.logs.contains(&log));
         }
     }
 

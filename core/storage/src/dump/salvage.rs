@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES, MAX_DECOMPRESSED_BYTES};
+use minikafka_model::{LeaderEpoch, Offset};
 
 use super::{DumpError, SegmentReader, StoredBatch};
 use crate::disk::Disk;
@@ -37,6 +37,8 @@ pub struct SalvageReader {
     segment: SegmentReader,
     /// The offset after the last intact batch.
     next_offset: Offset,
+    /// Its leader epoch, if it was read in order.
+    last_epoch: Option<LeaderEpoch>,
     /// Where the last search found an intact batch, or the end of the file.
     damaged_until: u64,
 }
@@ -57,6 +59,7 @@ impl SalvageReader {
         Ok(SalvageReader {
             segment,
             next_offset: offset_in_name(path).unwrap_or(Offset::ZERO),
+            last_epoch: None,
             damaged_until: 0,
         })
     }
@@ -100,6 +103,35 @@ impl SalvageReader {
         }
         self.segment.position = self.damaged_until;
         Ok(Some(Salvaged::Invalid { position, bytes }))
+    }
+
+    /// Like [`Self::next_part`], but corrects an offset or a leader epoch that contradicts the neighbouring batches.
+    /// The checksum covers neither, and a merge would lose its place in the file at a wrong one.
+    pub(super) fn next_part_in_order(&mut self) -> Result<Option<Salvaged>, DumpError> {
+        let expected = self.next_offset;
+        let mut part = self.next_part()?;
+        let Some(Salvaged::Intact(batch)) = &mut part else { return Ok(part) };
+        let stored = batch.header;
+        let following = self.header_at(self.segment.position)?;
+
+        let length = stored.next_offset().since(stored.base_offset);
+        let fills_gap =
+            following.is_some_and(|next| Some(next.base_offset.0) == expected.0.checked_add(length));
+        let offset = if fills_gap { expected } else { stored.base_offset };
+
+        let later_epoch = following.map(|next| next.leader_epoch).filter(|epoch| *epoch >= self.last_epoch);
+        let epoch = stored.leader_epoch.min(later_epoch.unwrap_or(stored.leader_epoch)).max(self.last_epoch);
+
+        if (offset, epoch) != (stored.base_offset, stored.leader_epoch) {
+            let mut bytes = batch.bytes.to_vec();
+            bytes[..8].copy_from_slice(&offset.0.to_be_bytes());
+            batch.bytes = bytes.into();
+            batch.header.base_offset = offset;
+            batch.header.leader_epoch = epoch;
+        }
+        self.next_offset = batch.header.next_offset();
+        self.last_epoch = epoch;
+        Ok(part)
     }
 
     /// The position of the first intact batch after the bad one at `bad`, or else the end of the file.

@@ -167,6 +167,29 @@ fn a_value_that_is_a_batch_is_not_mistaken_for_one() {
 }
 
 #[test]
+fn a_wrong_offset_or_epoch_in_one_copy_repeats_at_most_its_neighbours() {
+    let file = batches(10, "/4 a b c d e f");
+    let size = file.len() / 6;
+    let unchecked = (0..8).chain(12..16);
+
+    for (batch, byte) in (0..6).flat_map(|batch| unchecked.clone().map(move |byte| (batch, byte))) {
+        for bit in 0..8 {
+            let disk = SimDisk::new();
+            let files =
+                [put(&disk, LIVE, 10, "0.torn", ""), put(&disk, STRAY, 10, "0.torn", "/4 a b c d e f")];
+            let mut damaged = file.clone();
+            damaged[batch * size + byte] ^= 1 << bit;
+            disk.put(&files[0], &damaged);
+
+            let (values, _) = exported(&disk, &files);
+            let is_complete = "abcdef".chars().all(|value| values.contains(value));
+            assert!(is_complete && values.len() <= 8, "bit {bit} of byte {byte} of batch {batch}: {values}");
+            assert!(batch != 2 || values == "abcdef", "bit {bit} of byte {byte}: {values}");
+        }
+    }
+}
+
+#[test]
 fn files_are_merged_in_the_order_of_writing_without_duplicates() {
     let disk = SimDisk::new();
     let files = [
@@ -248,11 +271,17 @@ fn the_live_log_decides_a_cut_transaction_only_with_its_producers_first_batch() 
 
 #[test]
 fn a_stray_is_decided_by_the_live_log_of_the_same_topic() {
-    for (live_id, expected) in [(1, "ab"), (2, "a")] {
+    for (live_id, first, second, expected) in [
+        (1, "a b:7 c:7", "COMMIT:7", "ab"),
+        (2, "a b:7 c:7", "COMMIT:7", "a"),
+        (1, "a b:7 c:7", "- COMMIT:7", "ab"),
+        // Compaction has removed `b` with its marker, which may have been an abort.
+        (1, "a - - d:7", "COMMIT:7", "a"),
+    ] {
         let disk = SimDisk::new();
         put(&disk, STRAY, 0, "log", "a b:7");
-        put(&disk, LIVE, 0, "log", "a b:7 c:7");
-        put(&disk, LIVE, 3, "log", "COMMIT:7");
+        put(&disk, LIVE, 0, "log", first);
+        put(&disk, LIVE, first.split(' ').count() as i64, "log", second);
         for (dir, id) in [(STRAY, 1), (LIVE, live_id)] {
             let text = partition_metadata_to_text(TopicId(Uuid(id)));
             disk.put(&Path::new(dir).join(PARTITION_METADATA), text.as_bytes());
