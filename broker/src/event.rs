@@ -62,6 +62,7 @@ impl Event {
                     LogEvent::StorageUnavailable { .. }
                         | LogEvent::DirectoryNameTaken { .. }
                         | LogEvent::LeftoversFound { .. }
+                        | LogEvent::TailsDeleted { .. }
                         | LogEvent::ReplicaDamaged { .. }
                         | LogEvent::RepairBlocked { .. }
                         | LogEvent::FormerDirectory { .. }

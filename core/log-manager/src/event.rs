@@ -19,6 +19,8 @@ pub enum LogEvent {
     LogRecovered { topic: String, partition: i32, reason: String },
     /// A log's directory had files that the log had deleted, as a copy in two passes does.
     LeftoversFound { topic: String, partition: i32, reason: String },
+    /// A full disk has cost a log its `*.unconfirmed.torn` files.
+    TailsDeleted { topic: String, partition: i32, bytes: u64 },
     /// A malformed checkpoint or `partition.metadata` was renamed, or damaged files were left over.
     FileSetAside { reason: String },
     /// A directory that the metadata does not assign to this broker was renamed.
@@ -164,6 +166,11 @@ impl fmt::Display for LogEvent {
             }
             LogEvent::LogRecovered { topic, partition, reason }
             | LogEvent::LeftoversFound { topic, partition, reason } => (topic, partition, reason.clone()),
+            LogEvent::TailsDeleted { topic, partition, bytes } => (
+                topic,
+                partition,
+                format!("Deleted {bytes} bytes of *.unconfirmed.torn files, because the disk is full"),
+            ),
             LogEvent::StrayLog { topic, partition, path } => {
                 (topic, partition, format!("The log is not assigned to this broker; moved it to {path}"))
             }

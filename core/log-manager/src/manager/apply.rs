@@ -37,7 +37,7 @@ impl<H: Clone> LogManager<H> {
         let mut state = lock(&self.state);
         match &mut *state {
             State::AwaitingMetadata(inventory) => {
-                let inventory = std::mem::take(inventory);
+                let inventory = std::mem::take(&mut **inventory);
                 // The manager stays closed if the metadata is refused.
                 *state = State::Closed;
                 *state = State::Running(Box::new(self.load(rt, image, inventory)?));

@@ -111,7 +111,7 @@ pub struct LogManager<H> {
 #[derive(Debug)]
 enum State<H> {
     /// The directory has been listed. No log is open, because the topics' settings are not known yet.
-    AwaitingMetadata(Inventory),
+    AwaitingMetadata(Box<Inventory>),
     Running(Box<Logs<H>>),
     /// The broker has shut down, or has refused its first metadata.
     Closed,
@@ -162,7 +162,7 @@ impl<H: Clone> LogManager<H> {
             store,
             reserve,
             space: Mutex::default(),
-            state: Mutex::new(State::AwaitingMetadata(inventory)),
+            state: Mutex::new(State::AwaitingMetadata(Box::new(inventory))),
             metadata_checkpoint: Mutex::new(checkpoint),
             assigned_since: Mutex::default(),
             last_registration: Mutex::default(),

@@ -95,6 +95,7 @@ impl<H: Clone> LogManager<H> {
 
         if is_full {
             self.release_preallocations(rt, space);
+            self.delete_unconfirmed_tails(rt);
             self.apply_retention(rt, rt.now().mono);
         }
 
@@ -126,6 +127,15 @@ impl<H: Clone> LogManager<H> {
         for hosted in self.all_hosted() {
             if hosted.with_log(rt, Log::release_preallocation).is_some() {
                 space.released = true;
+            }
+        }
+    }
+
+    fn delete_unconfirmed_tails(&self, rt: &impl Runtime<Handle = H>) {
+        for hosted in self.all_hosted() {
+            if let Some(bytes @ 1..) = hosted.with_log(rt, Log::delete_unconfirmed_tails) {
+                let topic = hosted.topic.to_string();
+                rt.emit(LogEvent::TailsDeleted { topic, partition: hosted.at.partition.0, bytes });
             }
         }
     }

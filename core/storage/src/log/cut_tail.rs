@@ -7,7 +7,7 @@
 //! | The cut begins | Files | Deleted by |
 //! |---|---|---|
 //! | Below the high watermark | `OFFSET.N.torn` | The operator |
-//! | At or above it, as in most failovers | `OFFSET.N.unconfirmed.torn` | Later cuts, beyond [`UNCONFIRMED_LIMIT`] |
+//! | At or above it, as in most failovers | `OFFSET.N.unconfirmed.torn` | Later cuts, beyond [`UNCONFIRMED_LIMIT`], or a full disk |
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -81,6 +81,7 @@ impl Log {
             self.modify(|log| log.make_copies(&mut plan))?;
         }
 
+        self.may_have_unconfirmed_tails |= plan.unconfirmed.is_some();
         let old_end = self.end;
         let truncate = |log: &mut Log| match cut.restart_at {
             Some(at) => log.restart_keeping(at, &plan.renames, now),
@@ -105,6 +106,26 @@ impl Log {
             let _ = self.remove_unconfirmed_beyond(limit, newest, &mut truncated.removal);
         }
         Ok(truncated)
+    }
+
+    /// Deletes the unconfirmed tails, and returns their size. On a full disk they would keep this replica out of
+    /// the ISR, which endangers records that are known to be committed. What an error leaves, the next call deletes.
+    pub fn delete_unconfirmed_tails(&mut self) -> u64 {
+        if !self.may_have_unconfirmed_tails {
+            return 0;
+        }
+        let Ok(files) = self.unconfirmed_files() else { return 0 };
+
+        self.may_have_unconfirmed_tails = false;
+        let mut freed = 0;
+        for path in files.values() {
+            let size = self.disk.open(path, OpenMode::Read).and_then(|file| file.size()).unwrap_or(0);
+            match self.disk.remove_file(path) {
+                Ok(()) => freed += size,
+                Err(_) => self.may_have_unconfirmed_tails = true,
+            }
+        }
+        freed
     }
 
     /// Writes and syncs the copies of a plan. Without space for them, it takes them out of the plan.

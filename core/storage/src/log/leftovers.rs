@@ -273,7 +273,9 @@ impl Evidence<'_> {
         }
 
         // If the segments that it overlaps are all that leads on, it is this one that is wrong.
-        let leads_on = next.is_some() || end >= self.recovery_point;
+        let may_be_log_end =
+            if self.opening.clean { end == self.recovery_point } else { end >= self.recovery_point };
+        let leads_on = next.is_some() || may_be_log_end;
         if overlapped > 0 && leads_on && !self.may_follow_truncation(&later[0], segment)? {
             return Ok(overlapped);
         }

@@ -125,6 +125,8 @@ pub struct Log {
     unsynced_records: u64,
     /// Whether a truncation marker exists on disk.
     truncation_noted: bool,
+    /// False once the directory is known to have no `*.unconfirmed.torn` file.
+    may_have_unconfirmed_tails: bool,
     /// The offsets that the segments must cover, as recorded in the directory.
     extent: Option<Extent>,
     /// See [`Extent::superseding_below`].

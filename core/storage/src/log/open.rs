@@ -167,6 +167,7 @@ impl Log {
         now: WallMs,
     ) -> Log {
         Log {
+            may_have_unconfirmed_tails: true,
             disk: Arc::clone(&segments[0].disk),
             dir: Arc::clone(&segments[0].dir),
             config,

@@ -486,6 +486,7 @@ export const en = {
   "event.isr_refused": "ISR change rejected",
   "event.isr_shrink": "Smaller ISR proposed",
   "event.leftovers_found": "Leftover files found",
+  "event.tails_deleted": "Cut tails deleted for space",
   "event.log_compacted": "Log compacted",
   "event.log_directory_offline": "Log directory offline",
   "event.log_dirs_offline": "Log directories lost",

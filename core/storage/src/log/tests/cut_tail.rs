@@ -142,3 +142,17 @@ fn an_unconfirmed_tail_above_the_limit_keeps_its_start() {
         assert_eq!(content(&disk, ".torn"), before[content(&disk, ".log").len()..][..bytes]);
     }
 }
+
+#[test]
+fn only_unconfirmed_tails_give_way_to_a_full_disk() {
+    let (disk, mut log) = filled();
+    assert_eq!(log.delete_unconfirmed_tails(), 0);
+    log.cut(cut(60, 60), WallMs(0)).unwrap();
+    let unconfirmed = content(&disk, ".torn").len() as u64;
+    log.cut(cut(30, 60), WallMs(0)).unwrap();
+    let all = content(&disk, ".torn").len() as u64;
+
+    assert_eq!(log.delete_unconfirmed_tails(), unconfirmed);
+    assert_eq!(content(&disk, ".torn").len() as u64, all - unconfirmed);
+    assert!(unconfirmed > 0 && all > unconfirmed);
+}

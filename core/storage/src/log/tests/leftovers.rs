@@ -316,6 +316,23 @@ fn a_foreign_extent_file_hides_neither_records_nor_damage() {
 }
 
 #[test]
+fn a_wrong_offset_in_a_compacted_segment_does_not_make_the_next_a_leftover() {
+    let (disk, mut log) = new_log();
+    write(&mut log, "0a 0b | 0a 0c | 0d").unwrap();
+    compact_fully(&mut log).unwrap();
+    let closed = Arc::clone(&log.segments[log.segments.len() - 2]);
+    let (position, _) = closed.locate(Offset(3)).unwrap().unwrap();
+    let opening = close(log);
+
+    // The batch at offset 3 now claims offset 7, beyond the log end.
+    let mut bytes = disk.content(&closed.path).unwrap();
+    bytes[position as usize + 7] ^= 4;
+    disk.put(&closed.path, &bytes);
+    assert!(matches!(open_with(&disk, small(), opening), Err(LogError::Damaged { .. })));
+    assert_eq!(files(&disk, ".torn"), [] as [PathBuf; 0]);
+}
+
+#[test]
 fn a_crash_during_retention_leaves_no_leftovers() {
     for nth in 1.. {
         let (disk, mut log) = filled(0, 4);
