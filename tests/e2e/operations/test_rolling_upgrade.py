@@ -322,3 +322,50 @@ def test_a_former_directory_that_0_4_0_has_recorded_erases_nothing_after_the_upg
         # A broker that is rolled back must read the metadata of the return, and report its log.
         restart(c, {c.brokers[1]: previous, c.brokers[2]: BINARY, broker: BINARY})
         assert read_all(c.bootstrap, "t") == [(0, b"early"), (1, b"late")]
+
+
+@pytest.mark.slow
+@pytest.mark.upgrade
+@pytest.mark.parametrize("upgraded", [(1, 101), (2, 3, 102, 103)], ids=["a minority", "a majority"])
+def test_nothing_waits_in_a_cluster_of_mixed_releases(upgraded, tmp_path):
+    previous = binary_of(PREVIOUS)
+    with Cluster(config=CONFIG, binary=previous) as c:
+        binaries = {node: BINARY if node.id in upgraded else previous for node in c.nodes}
+        c.create("t", [[1, 2, 3]], min_insync_replicas=2)
+        values = []
+
+        def check(event):
+            minikafka("wait healthy --timeout 60s", bootstrap=c.bootstrap)
+            assert produce_all(c.bootstrap, "t", [event]) == [(event, None, len(values))]
+            values.append(event)
+            assert read_all(c.bootstrap, "t") == list(enumerate(values))
+
+        for node in c.nodes:
+            restart(c, {node: binaries[node]})
+        check(b"upgrade")
+
+        for node in [*c.brokers.values(), *c.controllers.values()]:
+            node.stop()
+        for node in c.nodes:
+            shutil.copytree(node.data, tmp_path / str(node.id))
+        restart(c, binaries)
+        check(b"clean stop")
+
+        for node in c.nodes:
+            node.kill()
+        restart(c, binaries)
+        check(b"kill of all nodes")
+
+        for broker in c.brokers.values():
+            broker.kill()
+            unmount(broker)
+            restart(c, {broker: binaries[broker]})
+            check(b"disk %d replaced" % broker.id)
+
+        for node in c.nodes:
+            node.kill()
+            shutil.rmtree(node.data)
+            shutil.copytree(tmp_path / str(node.id), node.data)
+        restart(c, binaries)
+        del values[1:]
+        check(b"backup restored")

@@ -56,9 +56,8 @@ def test_segments_that_retention_deleted_between_the_passes_are_set_aside(topic,
         shutil.move(tmp_path / "copy", node.data)
 
         start(node)
+        assert read_all(c.bootstrap, topic, start=first) == RECORDS[first:]
         assert produce_all(c.bootstrap, topic, [b"more"]) == [(b"more", None, len(VALUES))]
-        current = [*RECORDS[first:], (len(VALUES), b"more")]
-        assert read_all(c.bootstrap, topic, count=len(current)) == current
         minikafka("wait healthy", bootstrap=c.bootstrap)
 
         assert sorted(path.name for path in directory.glob("*.torn")) == [

@@ -241,9 +241,9 @@ impl Checker {
 
     /// Notes which committed records a fault has spared.
     pub(crate) fn count_survivors<'a>(&mut self, disks: impl Iterator<Item = &'a SimDisk>) {
-        let survivors = self.archive(disks).filter(|(partition, _)| !partition.has_lost);
-        let survivors =
-            survivors.map(|(partition, found)| Survivors::new(partition.durability.records(), &found));
+        let survivors = self
+            .archive(disks)
+            .map(|(partition, found)| Survivors::new(partition.durability.records(), &found));
         if let Some(suspension) = &mut self.suspension {
             suspension.survivors = survivors;
         }
@@ -385,6 +385,7 @@ impl Checker {
                 let partition = &self.partitions[&at];
                 if let ReplicaEvent::Truncation { from, to, .. } = event
                     && partition.may_lose
+                    && broker.disk_exhausted
                     && partition.name.starts_with(ARCHIVE)
                     && let Some(survivors) = self.suspension.as_mut().and_then(|it| it.survivors.as_mut())
                 {

@@ -40,7 +40,7 @@ impl Survivors {
         Survivors(committed.filter(|record| on_disks.contains(record)).collect())
     }
 
-    /// After an unclean election that was needed, followers truncate as they do in Kafka.
+    /// A follower with a full disk cannot set aside what it truncates.
     pub(super) fn truncated(&mut self, offsets: Range<Offset>) {
         self.0.retain(|record| !offsets.contains(&record.offset));
     }

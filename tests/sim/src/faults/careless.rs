@@ -34,6 +34,8 @@ enum Slip {
     Outdated,
     /// A copy that was made since then.
     SameEpoch,
+    /// A copy of the running broker, with the files of a clean stop copied over it. The broker then stays on it.
+    TwoPasses,
 }
 
 /// A broker with two disks.
@@ -59,10 +61,11 @@ impl Injector {
 
         let mut holders = Holders::new();
         if stops_all {
-            holders = self.stop_all_brokers()?;
+            holders = self.stop_all_brokers(&mistakes)?;
             for (id, mistake) in &mut mistakes {
                 self.swap_disk(*id, mistake)?;
             }
+            mistakes.retain(|_, mistake| mistake.slip != Slip::TwoPasses);
             self.excuse_losses(&mut holders, &mistakes);
             for id in self.cluster.broker_ids.clone() {
                 self.after(self.cx.millis(0..1500), Action::Start(Node::Broker(id)));
@@ -75,10 +78,13 @@ impl Injector {
                 self.swap_disk(id, mistakes.get_mut(&id).expect("it is listed"))?;
                 self.start_again(id)?;
             }
+            mistakes.retain(|_, mistake| mistake.slip != Slip::TwoPasses);
         }
 
         // The history of transactions cannot account for lost records.
-        if stops_all && !self.cx.workload.has_transactions && self.cx.chance(20) {
+        let may_give_up = stops_all && !self.cx.workload.has_transactions;
+        let empty_count = mistakes.values().filter(|mistake| mistake.slip == Slip::Empty).count();
+        if may_give_up && self.cx.chance(if empty_count >= 2 { 50 } else { 20 }) {
             self.give_up_directories()?;
         } else {
             self.correct_mistakes(mistakes, holders)?;
@@ -114,11 +120,17 @@ impl Injector {
         let slips: &[Slip] = match (self.cx.workload.has_transactions, stops_all) {
             (true, true) => &[Slip::Empty],
             // A copy that no node notices may have missed a marker that compaction has removed since.
-            (true, false) => &[Slip::Empty, Slip::Former, Slip::Outdated],
-            (false, _) => &[Slip::Empty, Slip::Empty, Slip::Former, Slip::Outdated, Slip::SameEpoch],
+            (true, false) => &[Slip::Empty, Slip::Former, Slip::Outdated, Slip::TwoPasses],
+            (false, _) => {
+                &[Slip::Empty, Slip::Empty, Slip::Former, Slip::Outdated, Slip::SameEpoch, Slip::TwoPasses]
+            }
         };
         // A wrong template gives all brokers the same fault.
-        let common = self.cx.chance(40).then(|| self.cx.pick(slips));
+        let common = match self.cx.range(0..5) {
+            0 => Some(Slip::Empty),
+            1 => Some(self.cx.pick(slips)),
+            _ => None,
+        };
         let count = self.cx.range(1..self.cluster.broker_ids.len() as u64 + 2) as usize;
 
         let mut mistakes = Mistakes::new();
@@ -127,6 +139,7 @@ impl Injector {
             let spare = match slip {
                 Slip::Empty | Slip::SameEpoch => SimDisk::new(),
                 Slip::Former | Slip::Outdated => self.copy_directory(id)?,
+                Slip::TwoPasses => self.cluster.machine(Node::Broker(id)).disk.copy(),
             };
             match slip {
                 Slip::Former => self.run_on_empty_directory(id)?,
@@ -135,7 +148,7 @@ impl Injector {
                     self.stop(Node::Broker(id))?;
                     self.start_again(id)?;
                 }
-                Slip::Empty | Slip::SameEpoch => {}
+                Slip::Empty | Slip::SameEpoch | Slip::TwoPasses => {}
             }
             mistakes.insert(id, Mistake { slip, spare });
         }
@@ -153,9 +166,10 @@ impl Injector {
     }
 
     /// Kills all at once, or stops them one by one under load.
-    fn stop_all_brokers(&mut self) -> Checked<Holders> {
+    fn stop_all_brokers(&mut self, mistakes: &Mistakes) -> Checked<Holders> {
         let order = self.cx.shuffled(self.cluster.broker_ids.clone());
-        let is_at_once = self.cx.chance(40);
+        let needs_clean_stop = |id: &BrokerId| mistakes.get(id).is_some_and(|it| it.slip == Slip::TwoPasses);
+        let is_at_once = self.cx.chance(40) && !order.iter().any(needs_clean_stop);
         let holders = self.cluster.image().partitions().map(|(at, state)| {
             let replicas = order.iter().rev().copied().filter(|id| state.replicas.contains(id));
             // The last replica cannot commit alone.
@@ -163,8 +177,9 @@ impl Injector {
         });
         let holders = holders.collect();
 
-        for node in order.into_iter().map(Node::Broker) {
-            if is_at_once || self.cx.chance(50) {
+        for id in order {
+            let node = Node::Broker(id);
+            if is_at_once || (self.cx.chance(50) && !needs_clean_stop(&id)) {
                 self.cluster.kill(node);
             } else {
                 self.stop(node)?;
@@ -254,6 +269,9 @@ impl Injector {
     }
 
     fn swap_disk(&mut self, id: BrokerId, mistake: &mut Mistake) -> Checked {
+        if mistake.slip == Slip::TwoPasses {
+            return self.finish_copy(Node::Broker(id), &mistake.spare);
+        }
         self.cx.log(format_args!("--- broker {id} swaps its disk: {:?}", mistake.slip));
         self.cluster.checker.expect_wipe(id);
         self.destroy(|it| std::mem::swap(&mut it.cluster.machine(Node::Broker(id)).disk, &mut mistake.spare))

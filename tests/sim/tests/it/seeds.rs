@@ -42,6 +42,9 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (Setup::FIRST_SHARE_SEED, SHARE_SEEDS),
         (Setup::FIRST_VOTER_SEED, VOTER_SEEDS),
         (Setup::FIRST_RESTORE_SEED, RESTORE_SEEDS),
+        // Few seeds restore the controllers, or release a partition. `--coverage` shows which do.
+        (Setup::FIRST_RESTORE_SEED + 33, 1),
+        (Setup::FIRST_RESTORE_SEED + 259, 1),
     ] {
         let setup = |index| Setup::of_seed(first + index * step);
         simulate_all(count.div_ceil(step), setup, |outcome, coverage| {
