@@ -208,6 +208,8 @@ def test_a_hung_leader_passes_over_a_disk_that_was_slow_a_moment_ago(c):
         assert write(c, "other") == 0
     with hang(c, 1):
         assert write(c, "hung") == "closed"
+        # The broker closes the connection as it applies the new role, and publishes the metadata afterwards.
+        await_isr(c, "hung", [2, 3], at=1)
         assert c.partition("hung", at=1)["leader"] == 3
 
 

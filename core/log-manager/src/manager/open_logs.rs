@@ -291,13 +291,18 @@ impl<H: Clone> LogManager<H> {
     fn evidence(&self, logs: &Logs<H>, plan: &ToOpen) -> Evidence {
         let directory = &self.store.directory;
         let state = logs.image.partition(plan.at);
+        let others_will_follow = state.is_some_and(|state| others_will_follow(self.config.broker, state));
+
+        // An outdated directory may lack a log altogether. Its empty substitute must not lead at once either.
+        let has_files = matches!(plan.source, Source::Existing(_));
+        let stands_in = logs.outdated_since.is_some() && others_will_follow;
         Evidence {
             high_watermark: directory.checkpointed(Checkpoint::HighWatermark, &plan.topic, plan.at.partition),
-            is_older_copy: logs.is_older_copy(plan.at) && matches!(plan.source, Source::Existing(_)),
+            is_older_copy: logs.is_older_copy(plan.at) && (has_files || stands_in),
             is_superseded: logs.superseded.contains(plan.at),
             is_new: logs.new_logs.contains(plan.at),
             leads_next: state.is_some_and(|state| leads_next(self.config.broker, state)),
-            others_will_follow: state.is_some_and(|state| others_will_follow(self.config.broker, state)),
+            others_will_follow,
         }
     }
 

@@ -287,6 +287,7 @@ fn a_log_that_an_outdated_directory_lacks_waits_only_briefly_too() {
         [2, 3, 1].into_iter().try_for_each(|broker| run.stop(broker))?;
         run.swap_disk(1, Some(without_log))?;
         run.start(1)?;
+        run.until("its log is in doubt", |it| it.damage(1) == Some(Severity::Outdated))?;
         run.within(LONG, "it leads alone", |it| it.takes_writes(1))
     })
     .with_config("min.insync.replicas", "1")
