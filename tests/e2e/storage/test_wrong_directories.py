@@ -116,7 +116,9 @@ def test_with_a_minimum_of_one_the_last_volume_is_awaited(c):
     remount(c, volumes, 2)
     await_explanation(c, "Broker 3 is still on a new data directory")
     remount(c, volumes, 3)
-    assert_nothing_is_lost(c, RECORDS)
+    run(c, "wait healthy --timeout 60s")
+    assert read_all(c.bootstrap, "t") == RECORDS
+    assert not list(c.data.rglob("*.torn"))
 
 
 def test_one_command_releases_what_was_wiped_on_purpose(c):
