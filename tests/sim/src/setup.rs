@@ -37,6 +37,8 @@ use minikafka_model::config::{Given, Resolved, Source, resolve};
 use minikafka_raft::Timers;
 use minikafka_replication::ReplicaConfig;
 
+use crate::coverage::Fault;
+
 /// `broker.session.timeout.ms`.
 pub(crate) const SESSION: Duration = ms(1200);
 /// The lowest `min.insync.replicas` under which no acknowledged record may be lost.
@@ -88,6 +90,8 @@ pub struct Setup {
     pub seed: u64,
     /// Which runs the seed consists of.
     pub runs: Runs,
+    /// The one fault that is injected, instead of those that the seed draws.
+    pub only_fault: Option<Fault>,
     /// Simulated time during which new faults are injected.
     pub stormy: Duration,
     /// Simulated time that the cluster may take to recover after the last fault has ended.
@@ -131,6 +135,7 @@ impl Setup {
                 2 => Runs::FaultsAndSlowQuorum,
                 _ => Runs::Faults,
             },
+            only_fault: None,
             stormy: Duration::from_secs(10),
             healing: Duration::from_secs(20),
             elr: seed % 2 == 1,

@@ -40,6 +40,11 @@ impl<H: Clone> LogManager<H> {
     /// The broker epoch of the last run on this directory, unless that is known to have been the broker's last run.
     pub(super) fn outdated_since(&self, image: &RegisteredImage) -> Option<BrokerEpoch> {
         seeded_bug!(self.config, OutdatedDirectoryTrusted => return None);
+        // This sign would make up for these bugs in the others.
+        seeded_bug!(self.config, MarkerWithoutChecksum => return None);
+        seeded_bug!(self.config, StaleMarkerForgotten => return None);
+        seeded_bug!(self.config, UnfencedBeforeMarkIsSaved => return None);
+
         let last_run = self.history()?.used.broker_epoch;
         let own = (*lock(&self.last_registration))?;
 

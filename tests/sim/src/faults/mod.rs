@@ -105,7 +105,7 @@ impl Injector {
         let mix = self.draw_mix();
         let (end, max_pause) = (cx.now().after(cx.setup.stormy), cx.pick(&[400, 800, 1500]));
         while cx.now() < end {
-            self.try_fault(cx.pick(&mix), max_pause)?;
+            self.try_fault(cx.setup.only_fault.unwrap_or_else(|| cx.pick(&mix)), max_pause)?;
         }
         self.recover()?;
         self.finish()?;
