@@ -72,6 +72,9 @@
 
 #![warn(missing_docs)]
 
+#[macro_use]
+mod select;
+
 mod admin;
 mod backoff;
 mod client;
@@ -95,7 +98,14 @@ mod transaction;
 #[cfg(test)]
 mod scripted;
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+use simulation::watch;
+#[cfg(not(test))]
+use tokio::sync::watch;
 
 pub use admin::{
     ActiveProducer, Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource,

@@ -1,6 +1,6 @@
 //! The configuration, connections and metadata that the producer, consumer and admin client share.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(crate) struct Shared {
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
     /// The last known coordinator of each group and, separately, of each transactional id.
-    pub(crate) coordinators: [Mutex<HashMap<String, Broker>>; 2],
+    pub(crate) coordinators: [Mutex<BTreeMap<String, Broker>>; 2],
     _stop_on_drop: DropGuard,
 }
 

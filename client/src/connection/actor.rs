@@ -13,6 +13,7 @@ use minikafka_security::Stream;
 use minikafka_wire::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use minikafka_wire::{ApiKey, Frame, Versions, decode_response, encode_request, peek_correlation_id};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
@@ -109,9 +110,7 @@ impl Connection {
         config: &ClientConfig,
         connector: &Connector,
     ) -> Result<Connection, Error> {
-        let (stream, renew_at) = connector.open(address, config.connection_setup_timeout).await?;
         let (requests, queue) = mpsc::channel(MAX_PIPELINED);
-        let (pending, waiting) = mpsc::channel(MAX_PIPELINED);
         let shared = Arc::new(Shared {
             address: address.clone(),
             ended: OnceLock::new(),
@@ -120,18 +119,9 @@ impl Connection {
             stop: CancellationToken::new(),
             throttle: Throttle::default(),
         });
-        let renewal = renew_at.zip(connector.0.login.clone());
         let max_bytes = config.fetch_max_bytes + RESPONSE_MARGIN;
-        if let Stream::Plain(tcp) = stream {
-            // Unlike the halves of a TLS stream, these need no lock.
-            let (read, socket) = tcp.into_split();
-            tokio::spawn(write_all(shared.clone(), Writer { socket, pending }, queue, renewal));
-            tokio::spawn(read_all(shared.clone(), read, waiting, max_bytes));
-        } else {
-            let (read, socket) = tokio::io::split(stream);
-            tokio::spawn(write_all(shared.clone(), Writer { socket, pending }, queue, renewal));
-            tokio::spawn(read_all(shared.clone(), read, waiting, max_bytes));
-        }
+        Tasks { shared: shared.clone(), queue, max_bytes }.connect(config, connector).await?;
+
         let mut connection = Connection {
             shared,
             requests,
@@ -299,20 +289,98 @@ pub(crate) struct Begun<R> {
 impl<R: Request> Begun<R> {
     /// Waits for the response; see [`Connection::exchange`].
     pub(crate) async fn finish(self, wait: Duration) -> Result<R::Response, Error> {
-        let frame = match self.shared.throttle.timeout(wait, self.receiver).await {
-            Some(Ok(frame)) => frame,
-            Some(Err(_)) => return Err(self.shared.lost()),
-            None => {
-                self.shared.end(|| format!("no answer to {} within {} ms", R::KEY, wait.as_millis()));
-                return Err(self.shared.lost());
-            }
-        };
+        let shared = self.shared.clone();
+        let mut awaited =
+            Awaited { shared, api: R::KEY, since: Instant::now(), wait, receiver: Some(self.receiver) };
+        let frame = awaited.response().await.ok_or_else(|| self.shared.lost())?;
         decode_response::<R>(&frame, self.correlation_id, self.version)
             .inspect(|response| self.shared.throttle.extend(R::throttle_ms(response)))
             .map_err(|error| {
                 self.shared.end(|| format!("malformed {} response", R::KEY));
                 Error::Protocol { address: self.shared.address.clone(), reason: error.to_string() }
             })
+    }
+}
+
+/// The wait for a response. If the caller gives up, it goes on in the background. Otherwise nothing would close a
+/// connection that has fallen silent, and the next request would wait on it for its own timeout.
+struct Awaited {
+    shared: Arc<Shared>,
+    api: ApiKey,
+    since: Instant,
+    wait: Duration,
+    /// `None` once the wait is over.
+    receiver: Option<oneshot::Receiver<Bytes>>,
+}
+
+impl Awaited {
+    /// Returns `None` if the connection has ended, or closes it after the timeout.
+    async fn response(&mut self) -> Option<Bytes> {
+        let result = self.shared.throttle.timeout(self.wait, self.receiver.as_mut()?).await;
+        self.receiver = None;
+
+        if result.is_none() {
+            self.shared.end(|| format!("no answer to {} within {} ms", self.api, self.wait.as_millis()));
+        }
+        result?.ok()
+    }
+}
+
+impl Drop for Awaited {
+    fn drop(&mut self) {
+        let is_open = self.shared.ended.get().is_none();
+        if let Some(receiver) = self.receiver.take()
+            && is_open
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let Awaited { api, since, wait, .. } = *self;
+            let shared = self.shared.clone();
+            // The task holds no `Awaited`, which would spawn another when the runtime drops it.
+            runtime.spawn(async move {
+                if shared.throttle.timeout(wait.saturating_sub(since.elapsed()), receiver).await.is_none() {
+                    shared.end(|| format!("no answer to {api} within {} ms", wait.as_millis()));
+                }
+            });
+        }
+    }
+}
+
+/// What the writer and the reader task need besides their socket.
+struct Tasks {
+    shared: Arc<Shared>,
+    queue: mpsc::Receiver<Outgoing>,
+    /// The size limit of a response.
+    max_bytes: usize,
+}
+
+impl Tasks {
+    /// Opens the socket, and spawns both tasks on it.
+    async fn connect(self, config: &ClientConfig, connector: &Connector) -> Result<(), Error> {
+        #[cfg(test)]
+        if let Some(stream) = crate::simulation::connect(&self.shared.address, &config.client_id) {
+            self.spawn(tokio::io::split(stream?), None);
+            return Ok(());
+        }
+
+        let (stream, renew_at) =
+            connector.open(&self.shared.address, config.connection_setup_timeout).await?;
+        let renewal = renew_at.zip(connector.0.login.clone());
+        match stream {
+            // Unlike the halves of a TLS stream, these need no lock.
+            Stream::Plain(tcp) => self.spawn(tcp.into_split(), renewal),
+            tls @ Stream::Tls(_) => self.spawn(tokio::io::split(tls), renewal),
+        }
+        Ok(())
+    }
+
+    fn spawn(
+        self,
+        (read, socket): (impl AsyncRead + Unpin + Send + 'static, impl AsyncWrite + Unpin + Send + 'static),
+        renewal: Option<(Instant, Arc<Login>)>,
+    ) {
+        let (pending, waiting) = mpsc::channel(MAX_PIPELINED);
+        tokio::spawn(write_all(self.shared.clone(), Writer { socket, pending }, self.queue, renewal));
+        tokio::spawn(read_all(self.shared, read, waiting, self.max_bytes));
     }
 }
 
@@ -375,7 +443,7 @@ async fn write_all(
         }
         io::Result::Ok(())
     };
-    tokio::select! {
+    select! {
         result = work => if let Err(error) = result {
             shared.end(|| format!("writing failed: {error}"));
         },
@@ -433,7 +501,7 @@ async fn read_all(
         }
         CLOSED.to_owned()
     };
-    tokio::select! {
+    select! {
         reason = work => shared.end(|| reason),
         () = shared.stop.cancelled() => {}
     }

@@ -34,12 +34,17 @@ impl OwnLane {
     pub(crate) fn lane(&self) -> Lane {
         Lane::Own(self.number)
     }
+
+    /// Lets go of the lane's connections. Each closes when its last request ends, and later requests open new ones.
+    pub(crate) fn disconnect(&self) {
+        let mut slots = self.pool.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.retain(|(_, lane), _| *lane != self.lane());
+    }
 }
 
 impl Drop for OwnLane {
     fn drop(&mut self) {
-        let mut slots = self.pool.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        slots.retain(|(_, lane), _| *lane != self.lane());
+        self.disconnect();
     }
 }
 

@@ -123,7 +123,7 @@ impl Throttle {
             tokio::time::sleep(limit).await;
             self.over_for(limit).await;
         };
-        tokio::select! {
+        select! {
             biased;
             value = work => Some(value),
             () = expired => None,

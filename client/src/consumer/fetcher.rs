@@ -21,7 +21,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +44,8 @@ use crate::shared::{Shared, known_topic};
 const STALL_MARGIN: Duration = Duration::from_secs(2);
 /// The shortest wait that a fetch gets in place of `fetch.max.wait.ms`.
 const MIN_WAIT: Duration = Duration::from_millis(5);
+/// Refreshes are spread over the brokers, so one that has newer metadata is asked well within this time.
+const MAX_METADATA_WAIT: Duration = Duration::from_secs(30);
 /// The capacity of the queue of completed requests.
 const MAX_COMPLETED: usize = 256;
 
@@ -70,6 +72,7 @@ struct Round<'a> {
     now: Instant,
     /// Whether each partition has its own stream.
     is_partitioned: bool,
+    assigned_topics: Option<Arc<BTreeSet<TopicId>>>,
     /// See [`draining_brokers`].
     draining: BTreeMap<BrokerId, Instant>,
     /// When partitions without a leader are tried again. If each had its own jitter, an idle one could be
@@ -102,7 +105,7 @@ impl Fetcher {
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let shared = self.shared.clone();
         let positions = self.handler.positions.clone();
-        tokio::select! {
+        select! {
             () = stop.cancelled() => {}
             _ = self.fetch_loop(&positions) => {}
             _ = lag::refresh_periodically(&shared, &positions) => {}
@@ -120,7 +123,7 @@ impl Fetcher {
                     None => std::future::pending().await,
                 }
             };
-            tokio::select! {
+            select! {
                 Some(completed) = self.completed.recv() => self.handle_completed(completed),
                 () = positions.signals.wake.notified() => {}
                 _ = metadata.changed() => {}
@@ -143,6 +146,7 @@ impl Fetcher {
             view: &view,
             now,
             is_partitioned: table.is_partitioned,
+            assigned_topics: table.assigned_topics.clone(),
             draining: draining_brokers(table, &view, now),
             retry_at: now + self.handler.backoff.pause(0),
             wake_at: None,
@@ -198,10 +202,16 @@ impl Fetcher {
             round.wake_after_backoff(position);
             return;
         }
-        let Some(leader) = leader else {
+        let is_assigned =
+            round.assigned_topics.as_ref().zip(topic_id).is_none_or(|(ids, id)| ids.contains(&id));
+        let Some(leader) = leader.filter(|_| is_assigned) else {
             self.wait_for_leader(round, key, position);
             return;
         };
+        if !position.is_of_another_topic(topic_id) && awaits_metadata(position, leader_epoch, round.now) {
+            self.wait_for_leader(round, key, position);
+            return;
+        }
         position.missing_since = None;
 
         if needs_lookup {
@@ -329,6 +339,23 @@ fn draining_brokers(table: &Table, view: &ClusterView, now: Instant) -> BTreeMap
     brokers
 }
 
+/// Whether the position is from a later leader epoch than the metadata. A former leader would call it out of range,
+/// and the reset would move the group's offset back.
+///
+/// The epoch may also be that of an earlier topic of this name, so it is given up after [`MAX_METADATA_WAIT`].
+fn awaits_metadata(position: &mut Position, leader_epoch: Option<LeaderEpoch>, now: Instant) -> bool {
+    if leader_epoch.is_none() || leader_epoch >= position.fetch_epoch {
+        position.metadata_stale_since = None;
+        return false;
+    }
+
+    let since = *position.metadata_stale_since.get_or_insert(now);
+    if now - since >= MAX_METADATA_WAIT {
+        position.fetch_epoch = None;
+    }
+    position.fetch_epoch.is_some()
+}
+
 /// The broker to fetch from: the preferred read replica, or else the leader.
 fn source(position: &Position, leader: BrokerId, view: &ClusterView, now: Instant) -> BrokerId {
     match position.near {
@@ -341,7 +368,7 @@ fn source(position: &Position, leader: BrokerId, view: &ClusterView, now: Instan
 async fn refresh_while_overdue<T>(shared: &Shared, request: impl Future<Output = T>) -> T {
     tokio::pin!(request);
     loop {
-        tokio::select! {
+        select! {
             response = &mut request => return response,
             () = sleep(shared.config.fetch_max_wait + STALL_MARGIN) => shared.metadata_cache.refresh(),
         }

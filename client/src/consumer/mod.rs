@@ -33,6 +33,7 @@ mod positions;
 mod progress;
 mod response;
 mod table;
+mod topic_names;
 mod validate;
 
 #[cfg(test)]

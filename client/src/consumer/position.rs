@@ -90,7 +90,7 @@ pub(super) struct Position {
     last_reset: Option<Reset>,
     /// A start position that has not been resolved to an offset yet.
     pub(super) start: Option<Start>,
-    /// The topic to which the offsets belong, once a fetch has confirmed it.
+    /// The topic to which the offsets belong, once a fetch or the coordinator has confirmed it.
     pub(super) topic_id: Option<TopicId>,
 
     /// Responses and errors that the application has yet to read, oldest first.
@@ -121,6 +121,8 @@ pub(super) struct Position {
     pub(super) not_before: Option<Instant>,
     /// When the partition was first found missing from the metadata.
     pub(super) missing_since: Option<Instant>,
+    /// When the metadata was first found to be older than the position.
+    pub(super) metadata_stale_since: Option<Instant>,
     /// The preferred read replica and when that preference expires.
     pub(super) near: Option<(BrokerId, Instant)>,
 
@@ -155,6 +157,7 @@ impl Default for Position {
             last_served: 0,
             not_before: None,
             missing_since: None,
+            metadata_stale_since: None,
             near: None,
             end: None,
             listed_end: None,
@@ -204,9 +207,12 @@ impl Position {
         self.fetch_epoch = epoch;
         self.end = None;
 
-        self.progress.moved_to(offset, epoch);
-        if let Some(reset) = &mut self.last_reset {
-            reset.to.get_or_insert(offset);
+        match &mut self.last_reset {
+            Some(Reset { to: unresolved @ None, .. }) => {
+                *unresolved = Some(offset);
+                self.progress.reset_to(offset);
+            }
+            _ => self.progress.moved_to(offset, epoch),
         }
     }
 

@@ -17,7 +17,7 @@ use super::decode::PartitionKey;
 use super::position::{Position, Start};
 use super::table::{NextRecord, Signals, Table, key_of};
 use crate::config::OffsetReset;
-use crate::coordinator::{CommittedOffset, Offsets, TopicPartition};
+use crate::coordinator::{CommittedOffset, Offsets, Revocations, TopicPartition};
 use crate::metrics::Metrics;
 
 /// A handle to a consumer's positions. It is cheap to clone and can be used while the stream is read.
@@ -142,7 +142,25 @@ impl Positions {
         self.signals.wake.notify_one();
     }
 
-    /// The topic to which a partition's offsets belong, once a fetch has confirmed it.
+    /// Ties a new partition's offset to the topic for which the coordinator has returned it.
+    pub(crate) fn set_topic_id(&self, (topic, partition): &TopicPartition, topic_id: Option<TopicId>) {
+        if let Some(position) = self.table().partitions.get_mut(&key_of(topic, *partition)) {
+            position.topic_id = position.topic_id.or(topic_id);
+        }
+    }
+
+    /// Reads only the topics with these ids from now on.
+    pub(crate) fn restrict_to(&self, topics: impl Iterator<Item = TopicId>) {
+        self.table().assigned_topics = Some(Arc::new(topics.collect()));
+        self.signals.wake.notify_one();
+    }
+
+    /// The partitions that were given up, or whose topic was recreated.
+    pub(crate) fn revocations(&self) -> Revocations {
+        self.table().revocations.clone()
+    }
+
+    /// The topic to which a partition's offsets belong, once a broker has confirmed it.
     pub(crate) fn topic_id(&self, (topic, partition): &TopicPartition) -> Option<TopicId> {
         self.inspect(topic, *partition, |position| position.topic_id)
     }
@@ -184,6 +202,7 @@ impl Positions {
     }
 
     /// Marks a record as processed, and returns its partition's stored offset unless the record is stale.
+    /// `key` must have the record's own `topic`.
     pub(crate) fn store(
         &self,
         key: &PartitionKey,
@@ -191,7 +210,11 @@ impl Positions {
         epoch: Option<LeaderEpoch>,
     ) -> Option<CommittedOffset> {
         let mut table = self.table();
-        let position = table.partitions.get_mut(key)?;
+        let Table { partitions, topic_names, .. } = &mut *table;
+        let position = partitions.get_mut(key)?;
+        if position.topic_id.is_some_and(|id| topic_names.is_of_another_topic(&key.0, id)) {
+            return None;
+        }
         position.progress.store(offset, epoch, position.next?).cloned()
     }
 

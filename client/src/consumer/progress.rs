@@ -27,14 +27,33 @@ pub(super) struct Progress {
     /// with `auto.offset.reset=latest` would skip the unfinished records.
     pub(super) stored: Option<CommittedOffset>,
     returned: Option<Returned>,
+    /// After a reset: the offset that replaces the invalid position, and the record that must be stored first.
+    reset: Option<(Offset, Offset)>,
 }
 
 impl Progress {
     /// Follows the position backwards only. A move forwards says nothing about the records in progress.
     pub(super) fn moved_to(&mut self, offset: Offset, leader_epoch: Option<LeaderEpoch>) {
         self.returned = None;
+        self.reset = None;
         if self.stored.as_ref().is_none_or(|stored| offset < stored.offset) {
             self.stored = Some(CommittedOffset { leader_epoch, ..offset.into() });
+        }
+    }
+
+    /// Follows `auto.offset.reset`, also forwards once no earlier record is unfinished. Otherwise the commit would
+    /// stay invalid, and a successor with `latest` would reset again and skip the records in progress.
+    pub(super) fn reset_to(&mut self, offset: Offset) {
+        let last_unfinished = match self.first_unstored() {
+            Some(_) => self.returned.map(|returned| returned.last),
+            None => self.reset.map(|(_, last)| last),
+        };
+
+        self.moved_to(offset, None);
+        match last_unfinished {
+            Some(last) if last < offset => self.reset = Some((offset, last)),
+            Some(_) => {}
+            None => self.stored = Some(offset.into()),
         }
     }
 
@@ -65,6 +84,11 @@ impl Progress {
 
         if self.stored.as_ref().is_none_or(|stored| offset >= stored.offset) {
             self.stored = Some(CommittedOffset { leader_epoch, ..offset.next().into() });
+        }
+        if let Some((reset, _)) = self.reset.take_if(|(_, last)| offset >= *last)
+            && self.stored.as_ref().is_some_and(|stored| stored.offset < reset)
+        {
+            self.stored = Some(reset.into());
         }
         self.stored.as_ref()
     }
@@ -123,6 +147,18 @@ mod tests {
         progress.moved_to(Offset(50), None);
         progress.store(Offset(6), OLD, Offset(50)).expect("stored");
         assert_eq!(committed(&progress, 50), 7);
+    }
+
+    #[test]
+    fn a_reset_is_committed_once_the_earlier_records_are_stored() {
+        let mut progress = read();
+        progress.reset_to(Offset(50));
+        for (offset, expected) in [(8, 9), (9, 50)] {
+            progress.store(Offset(offset), OLD, Offset(50)).expect("stored");
+            assert_eq!(committed(&progress, 50), expected);
+        }
+        progress.reset_to(Offset(70));
+        assert_eq!(committed(&progress, 70), 70);
     }
 
     #[test]

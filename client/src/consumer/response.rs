@@ -44,7 +44,10 @@ impl ResponseHandler {
         }
 
         self.responses += 1;
-        for target in targets {
+        for mut target in targets {
+            if let Some(id) = target.topic_id {
+                target.key.0 = table.topic_names.for_records(&target.key.0, id);
+            }
             let Some(position) = table.responded(&target.key, target.generation, target.request) else {
                 continue;
             };
@@ -93,10 +96,12 @@ impl ResponseHandler {
             target.offset
         );
 
+        table.revocations.add(&[(topic.to_string(), partition.0)].into());
+
         if self.reset_target().is_some() {
-            table.restart(target.key.clone(), Some(Start::Earliest));
+            table.restart(target.key.clone(), Some(Start::Earliest)).topic_id = target.topic_id;
         } else {
-            table.restart(target.key.clone(), None);
+            table.restart(target.key.clone(), None).topic_id = target.topic_id;
             table.push(&target.key, out_of_range(target, log_start));
         }
     }

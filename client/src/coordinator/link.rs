@@ -4,7 +4,7 @@
 //! once, and [`Coordinator::retry`] until it succeeds or the time is up. The results of FindCoordinator are
 //! cached for the whole client, and dropped after an error that suggests a move.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -86,6 +86,13 @@ impl Coordinator {
         Coordinator { lane: self.lane.clone(), ..Coordinator::new(&self.shared, group) }
     }
 
+    /// Makes the next request use a new connection, if this route has its own.
+    pub(crate) fn disconnect(&self) {
+        if let Some(lane) = &self.lane {
+            lane.disconnect();
+        }
+    }
+
     /// Names the group or the transactional id in errors and logs.
     pub(crate) fn subject(&self) -> String {
         match self.key_type {
@@ -163,7 +170,7 @@ impl Coordinator {
         let broker = self.broker().await?;
         let lane = self.lane.as_ref().map_or(Lane::Control, |lane| lane.lane());
         let request = async { call(self.shared.pool.broker(broker.id, &broker.address, lane).await?).await };
-        let result = tokio::select! {
+        let result = select! {
             result = Box::pin(request) => result,
             error = self.moved_from(&broker) => Err(error),
         };
@@ -234,7 +241,7 @@ impl Coordinator {
         })
     }
 
-    fn cache(&self) -> MutexGuard<'_, HashMap<String, Broker>> {
+    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, Broker>> {
         self.shared.coordinators[self.key_type as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -12,7 +12,7 @@ mod transactions;
 
 pub(crate) use link::{Attempted, Coordinator};
 pub use offsets::CommittedOffset;
-pub(crate) use offsets::{Identity, Offsets};
+pub(crate) use offsets::{Identity, Offsets, TopicIds};
 pub use partitions::TopicPartition;
 pub(crate) use partitions::{Partitions, by_topic, decode_assignment, flatten, from_protocol, to_protocol};
 pub(crate) use revocations::Revocations;

@@ -42,6 +42,9 @@ impl From<Offset> for CommittedOffset {
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
+/// By topic name.
+pub(crate) type TopicIds = BTreeMap<String, TopicId>;
+
 /// Who commits. The default is a client outside the group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Identity {
@@ -123,12 +126,61 @@ impl Coordinator {
         partitions: Option<&Partitions>,
         require_stable: bool,
     ) -> Result<Offsets, Error> {
+        Ok(self.fetch_offsets_with_ids(partitions, require_stable, false).await?.0)
+    }
+
+    /// Like [`Coordinator::fetch_offsets`] for new partitions, and also returns the topics that the offsets belong
+    /// to. It returns no ids if the metadata lacks one, or the broker is too old to confirm them.
+    pub(crate) async fn fetch_start_offsets(
+        &self,
+        partitions: &Partitions,
+    ) -> Result<(Offsets, TopicIds), Error> {
+        self.fetch_offsets_with_ids(Some(partitions), true, true).await
+    }
+
+    async fn fetch_offsets_with_ids(
+        &self,
+        partitions: Option<&Partitions>,
+        require_stable: bool,
+        wants_ids: bool,
+    ) -> Result<(Offsets, TopicIds), Error> {
+        self.retry("fetching the offsets of", |connection| async move {
+            // Each attempt reads the metadata again, because the coordinator refuses the id of a deleted topic.
+            let view = self.shared.metadata_cache.view();
+            let id_of = |(name, _): &TopicPartition| Some((name.clone(), view.topic(name)?.id?));
+            let ids: Option<TopicIds> =
+                partitions.and_then(|partitions| partitions.iter().map(id_of).collect());
+
+            let max_version = if wants_ids && ids.is_some() { i16::MAX } else { LAST_WITH_NAMES };
+            let version = connection.version_in::<OffsetFetchRequest>(FIRST_WITH_ALL, max_version)?;
+            let ids = if version > LAST_WITH_NAMES { ids.unwrap_or_default() } else { TopicIds::new() };
+
+            let request = self.fetch_request(partitions, &ids, require_stable);
+            let mut response = connection.exchange(version, &request, self.request_timeout()).await?;
+            for topic in response.groups.iter_mut().flat_map(|group| &mut group.topics) {
+                if let Some((name, _)) = ids.iter().find(|(_, id)| id.0 == topic.topic_id) {
+                    topic.name.clone_from(name);
+                }
+            }
+            Ok((self.fetched_offsets(response)?, ids))
+        })
+        .await
+    }
+
+    fn fetch_request(
+        &self,
+        partitions: Option<&Partitions>,
+        ids: &TopicIds,
+        require_stable: bool,
+    ) -> OffsetFetchRequest {
         let topics = || partitions.map(|partitions| by_topic(partitions.iter().cloned()));
         // The request has one form up to version 7 and another from version 8. Both are filled in.
         let old = |(name, partition_indexes)| RequestTopic { name, partition_indexes };
-        let new =
-            |(name, partition_indexes)| RequestGroupTopic { name, partition_indexes, ..Default::default() };
-        let request = &OffsetFetchRequest {
+        let new = |(name, partition_indexes)| {
+            let topic_id = ids.get(&name).map_or(Uuid::ZERO, |id| id.0);
+            RequestGroupTopic { name, topic_id, partition_indexes }
+        };
+        OffsetFetchRequest {
             group_id: self.key.clone(),
             topics: topics().map(|topics| topics.map(old).collect()),
             groups: vec![RequestGroup {
@@ -137,14 +189,7 @@ impl Coordinator {
                 ..Default::default()
             }],
             require_stable,
-        };
-
-        self.retry("fetching the offsets of", |connection| async move {
-            let version = connection.version_in::<OffsetFetchRequest>(FIRST_WITH_ALL, LAST_WITH_NAMES)?;
-            let response = connection.exchange(version, request, self.request_timeout()).await?;
-            self.fetched_offsets(response)
-        })
-        .await
+        }
     }
 
     /// Collects the offsets of a response, or returns its first error.

@@ -181,7 +181,8 @@ impl Coordinator {
             && let Some((topic, partition)) =
                 offsets.keys().find(|key| revocations.is_revoked_since(*count, key))
         {
-            let message = format!("{topic}-{partition} was revoked during the transaction");
+            let message =
+                format!("{topic}-{partition} was revoked during the transaction, or its topic was recreated");
             return Err(Error::local(group.subject(), ErrorCode::IllegalGeneration, message));
         }
         Ok(())

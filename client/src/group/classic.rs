@@ -16,12 +16,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
 use minikafka_wire::consumer_protocol::{Assignment, LATEST_VERSION, PROTOCOL_TYPE, Subscription};
+use minikafka_wire::describe_groups::DescribeGroupsRequest;
 use minikafka_wire::embedded;
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::{self, JoinGroupRequest, JoinGroupResponse};
 use minikafka_wire::leave_group::{LeaveGroupRequest, LeavingMember};
 use minikafka_wire::sync_group::{MemberAssignment, SyncGroupRequest};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::assignor::{Assignor, PartitionCounts, Subscriber};
 use super::handle::non_empty;
@@ -81,7 +82,7 @@ impl Protocol for Classic {
             // After a revocation, an immediate second rebalance passes the partitions on. Otherwise the
             // generation lasts until there is a reason for another.
             if !revokes {
-                tokio::select! {
+                select! {
                     result = heartbeat_until_rebalance(member) => result?,
                     _ = subscription.changed() => {}
                     () = metadata_changed(member, &generation.counts), if !generation.counts.is_empty() => {}
@@ -127,7 +128,7 @@ impl Classic {
     /// Revokes all partitions except these. That waits for the application, so the heartbeats go on
     /// meanwhile.
     async fn retain(&mut self, member: &Member, partitions: &Partitions) -> Result<(), Error> {
-        tokio::select! {
+        select! {
             _ = member.retain(partitions.clone()) => Ok(()),
             Err(error) = self.keep_alive(member) => Err(error),
         }
@@ -183,7 +184,10 @@ impl Classic {
         let partitions =
             decode_assignment(&synced.assignment).map_err(|error| malformed(&connection, error))?;
         // A static member that restarts with other topics receives its old assignment and must rejoin.
-        if partitions.iter().any(|(topic, _)| !topics.contains(topic)) {
+        let has_other_topics = partitions.iter().any(|(topic, _)| !topics.contains(topic));
+        if has_other_topics
+            || (joined.skip_assignment && lacks_partitions(member, &connection, &counts).await?)
+        {
             sleep(member.coordinator.backoff(0)).await;
             member.coordinator.check(ErrorCode::RebalanceInProgress.code(), None)?;
         }
@@ -260,6 +264,25 @@ async fn lead(
     Ok((assignments, counts))
 }
 
+/// Whether a topic has partitions that no member was assigned. A static leader that has restarted leaves the
+/// assignment as it is, although partitions may have been added that its predecessor had not noticed.
+async fn lacks_partitions(
+    member: &Member,
+    connection: &Connection,
+    counts: &PartitionCounts,
+) -> Result<bool, Error> {
+    let coordinator = &member.coordinator;
+    let request = DescribeGroupsRequest { groups: vec![coordinator.key.clone()], ..Default::default() };
+    let group = coordinator.single(connection.call(&request, coordinator.request_timeout()).await?.groups)?;
+
+    // A group that cannot be described lists no members, so it is assigned again.
+    let assignments = group.members.iter().filter_map(|peer| decode_assignment(&peer.member_assignment).ok());
+    let assigned: Partitions = assignments.flatten().collect();
+    let mut all =
+        counts.iter().flat_map(|(topic, count)| (0..*count).map(move |index| (topic.clone(), index as i32)));
+    Ok(all.any(|partition| !assigned.contains(&partition)))
+}
+
 /// A member with a malformed subscription gets no partitions, and does not stop the others.
 fn decode_subscriber(metadata: &Bytes) -> Subscriber {
     let subscription = embedded::decode::<Subscription>(metadata, false).unwrap_or_default();
@@ -289,11 +312,23 @@ async fn metadata_changed(member: &Member, counts: &PartitionCounts) {
     let interval =
         if lacks_topic { METADATA_PROPAGATION } else { config.metadata_max_age.max(config.retry_backoff) };
 
+    // A fetch notices a recreated topic long before the interval ends. The cache may lag, so it only prompts a request.
+    let mut cache = member.coordinator.shared.metadata_cache.subscribe();
+    let differs = |view: &ClusterView| {
+        counts
+            .iter()
+            .any(|(name, count)| view.topic(name).is_some_and(|topic| topic.partitions.len() != *count))
+    };
+
     loop {
-        sleep(interval).await;
+        let _ = timeout(interval, cache.wait_for(|state| differs(&state.view))).await.map(drop);
         let current = partition_counts(member, counts.keys().cloned().collect()).await;
         if current.is_ok_and(|current| current != *counts) {
             return;
+        }
+        if differs(&member.coordinator.shared.metadata_cache.view()) {
+            member.coordinator.shared.metadata_cache.refresh();
+            sleep(METADATA_PROPAGATION).await;
         }
     }
 }
@@ -325,7 +360,7 @@ async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
     // Half of the session at most, because a record that blocks the runtime may add another third.
     let interval = config.heartbeat_interval.min(config.session_timeout / 2);
     loop {
-        sleep_until(session.next_heartbeat(interval)).await;
+        session.heartbeat_due(interval).await;
         match member.attempt(send).await {
             Ok(_) => {}
             Err(error) if requires_rejoin(&error) => return Ok(()),

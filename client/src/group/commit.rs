@@ -170,6 +170,10 @@ impl Group {
             let commit = |connection| coordinator.commit(connection, &identity, offsets, &topic_ids);
             match coordinator.attempt(commit).await {
                 Err(error) if self.should_retry_commit(&error, &identity) => Attempted::Retry(error),
+                Err(error) if error.kafka_code() == Some(ErrorCode::UnknownMemberId) => {
+                    self.state().session.doubt();
+                    Attempted::Done(Err(error))
+                }
                 result => Attempted::Done(result),
             }
         };

@@ -13,9 +13,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::Uuid;
+use minikafka_model::{ErrorCode, TopicId, Uuid};
 use minikafka_wire::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::handle::non_empty;
 use super::membership::{Member, Protocol};
@@ -54,8 +54,8 @@ impl Protocol for ConsumerProtocol {
         // The epoch of the last assignment that the rebalancer got.
         let mut announced_epoch = None;
 
+        self.join(member).await?;
         loop {
-            self.heartbeat(member).await?;
             metadata.mark_unchanged();
 
             let mut next = self.owned.clone();
@@ -65,6 +65,7 @@ impl Protocol for ConsumerProtocol {
                 self.retain(member, next).await?;
                 // A revocation cancels an assignment that the rebalancer has not started, so it is repeated.
                 announced_epoch = None;
+                self.heartbeat(member).await?;
                 continue;
             }
 
@@ -72,6 +73,7 @@ impl Protocol for ConsumerProtocol {
             let has_grown = next != self.owned;
             let lacks_names = next.len() < self.target.len();
             if has_grown || announced_epoch != Some(self.epoch) {
+                member.group.state().positions.restrict_to(next.keys().map(|&(id, _)| TopicId(id)));
                 member.assign(by_name(&next), self.epoch);
                 self.owned = next;
                 announced_epoch = Some(self.epoch);
@@ -82,12 +84,13 @@ impl Protocol for ConsumerProtocol {
 
             // A new assignment is acknowledged immediately.
             if !has_grown {
-                tokio::select! {
-                    () = sleep_until(member.group.state().session.next_heartbeat(self.interval)) => {}
+                select! {
+                    () = member.group.state().session.heartbeat_due(self.interval) => {}
                     _ = subscription.changed() => {}
                     _ = metadata.changed(), if lacks_names => {}
                 }
             }
+            self.heartbeat(member).await?;
         }
     }
 
@@ -97,7 +100,7 @@ impl Protocol for ConsumerProtocol {
         sleep(member.coordinator.backoff(0)).await;
         loop {
             self.heartbeat(member).await?;
-            sleep_until(member.group.state().session.next_heartbeat(self.interval)).await;
+            member.group.state().session.heartbeat_due(self.interval).await;
         }
     }
 
@@ -115,6 +118,30 @@ impl Protocol for ConsumerProtocol {
 }
 
 impl ConsumerProtocol {
+    /// Sends the first heartbeat.
+    ///
+    /// A static member is refused while the coordinator has a member with its instance id. That may be this very
+    /// one, after an outage or a lost response. So it leaves under its own member id and tries again. The
+    /// coordinator refuses that to a second instance.
+    async fn join(&mut self, member: &Member) -> Result<(), Error> {
+        loop {
+            let refusal = match self.heartbeat(member).await {
+                Err(error) if error.kafka_code() == Some(ErrorCode::UnreleasedInstanceId) => error,
+                result => return result,
+            };
+
+            let identity = member.group.identity().clone();
+            match member.attempt(|connection| Self::leave(member, &identity, connection)).await {
+                Ok(_) => sleep(member.coordinator.backoff(0)).await,
+                // The session of the instance's owner has just expired.
+                Err(error) if error.kafka_code() == Some(ErrorCode::UnknownMemberId) => {
+                    return self.heartbeat(member).await;
+                }
+                Err(_) => return Err(refusal),
+            }
+        }
+    }
+
     /// Adds the target's partitions whose topic id is in the metadata. The others must wait for their name.
     fn add_known_targets(&self, partitions: &mut NamedPartitions, view: &ClusterView) {
         let names: BTreeMap<Uuid, &String> =
@@ -128,7 +155,7 @@ impl ConsumerProtocol {
 
     /// Revokes all partitions except these. The heartbeats go on meanwhile, and still list the revoked ones.
     async fn retain(&mut self, member: &Member, partitions: NamedPartitions) -> Result<(), Error> {
-        tokio::select! {
+        select! {
             _ = member.retain(by_name(&partitions)) => self.owned = partitions,
             Err(error) = self.keep_alive(member) => return Err(error),
         }
@@ -195,6 +222,9 @@ impl ConsumerProtocol {
 /// The bits of a new member id. `RandomState` is seeded by the operating system, whereas `fastrand` is seeded
 /// by the clock and may repeat on another host.
 pub(crate) fn random_id() -> u128 {
+    if cfg!(test) {
+        return fastrand::u128(..);
+    }
     let half = || u128::from(RandomState::new().hash_one(0));
     half() << 64 | half()
 }

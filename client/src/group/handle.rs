@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
-use tokio::sync::watch;
-
 use super::gate::Gate;
 use super::session::Session;
 use super::subscription::{Subscription, Topics};
@@ -17,6 +15,7 @@ use crate::coordinator::{Coordinator, GroupMetadata, Identity, Partitions, Revoc
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::shared::Shared;
+use crate::watch;
 
 /// A handle to a group membership. It is cheap to clone and can be used while the stream is read.
 #[derive(Clone)]
@@ -59,9 +58,9 @@ impl Group {
         Group(Arc::new(GroupState {
             coordinator: Coordinator::dedicated(shared),
             workers: Workers::new(positions.clone()),
+            revocations: positions.revocations(),
             positions,
             session: Session::default(),
-            revocations: Revocations::default(),
             subscription: watch::Sender::new(subscription),
             uses_transactions: AtomicBool::new(false),
             gate: Gate::default(),

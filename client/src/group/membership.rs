@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -30,6 +30,7 @@ use crate::connection::Connection;
 use crate::coordinator::{Coordinator, Identity, Partitions};
 use crate::deadline::CLOSE_TIMEOUT;
 use crate::error::Error;
+use crate::watch;
 
 /// Leaving only saves the group a session timeout, so it is not retried for long.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -95,7 +96,7 @@ impl Member {
     ) -> Result<(), Error> {
         let state = self.group.state();
         let is_busy = || state.coordinator.is_busy() || self.coordinator.is_busy();
-        tokio::select! {
+        select! {
             // If the application has blocked the runtime, the ticks measure that first. An expulsion that
             // follows can then name it as the cause.
             biased;
@@ -117,7 +118,7 @@ impl Member {
             report: &|error| self.report(error),
         };
 
-        let stopped = tokio::select! {
+        let stopped = select! {
             biased;
             limit = stop => Ok(limit.unwrap_or(CLOSE_TIMEOUT)),
             // The callback has panicked.
@@ -166,7 +167,7 @@ impl Member {
             tokio::join!(heartbeats, abandon_workers);
             std::future::pending().await
         };
-        let revoked = tokio::select! {
+        let revoked = select! {
             revoked = timeout(revocation_limit, self.retain(Partitions::new())) => revoked,
             never = meanwhile => never,
         };
@@ -193,10 +194,12 @@ impl Member {
         loop {
             // There is no reason to join before the subscription has a topic.
             let _ = self.topics.subscribe().wait_for(|topics| !topics.is_empty()).await;
-            let error = tokio::select! {
+            let error = select! {
                 Err(error) = protocol.participate(self) => error,
                 // The coordinator may have given the partitions to another member.
                 () = state.session.expired() => {
+                    // The cause may be a silent connection, on which a JoinGroup would wait for minutes.
+                    self.coordinator.disconnect();
                     self.coordinator.timed_out("renewing the session in", config.session_timeout)
                 }
                 () = state.gate.stalled(config.max_poll_interval) => {

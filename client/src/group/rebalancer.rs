@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::handle::Group;
 use super::resets::Resets;
-use crate::coordinator::{Offsets, Partitions, TopicPartition};
+use crate::coordinator::{Offsets, Partitions, TopicIds, TopicPartition};
 use crate::error::Error;
 
 /// A change of a member's partitions.
@@ -90,20 +90,20 @@ impl Rebalancer {
 
         let apply = async {
             loop {
-                tokio::select! {
+                select! {
                     // A command cancels the fetch of offsets, whose partitions it may take away again.
                     biased;
                     command = commands.recv() => match command {
                         Some(command) => self.apply(command).await,
                         None => return,
                     },
-                    offsets = start_offsets(&group, self.starting.clone(), &errors) => {
-                        self.start(&offsets).await;
+                    (offsets, topic_ids) = start_offsets(&group, self.starting.clone(), &errors) => {
+                        self.start(&offsets, &topic_ids).await;
                     }
                 }
             }
         };
-        tokio::select! {
+        select! {
             () = Box::pin(apply) => {}
             () = commit_periodically(&group, &superseded), if group.config().enable_auto_commit => {}
         }
@@ -128,7 +128,7 @@ impl Rebalancer {
 
     /// Adds the `starting` partitions at their committed `offsets`. The callback runs before their first
     /// record is delivered, so that it can seek.
-    async fn start(&mut self, offsets: &Offsets) {
+    async fn start(&mut self, offsets: &Offsets, topic_ids: &TopicIds) {
         let group = self.group.clone();
         let state = group.state();
         let partitions = self.starting.take().unwrap_or_default();
@@ -136,7 +136,7 @@ impl Rebalancer {
 
         // The membership may have ended while a record was being processed.
         if group.member_id().is_some() {
-            self.resets.assign(&group, &partitions, offsets);
+            self.resets.assign(&group, &partitions, offsets, topic_ids);
             self.run_callback(RebalanceKind::Assigned, &partitions).await;
             state.workers.add(&partitions);
         }
@@ -214,14 +214,14 @@ async fn start_offsets(
     group: &Group,
     partitions: Option<Partitions>,
     errors: &mpsc::Sender<Error>,
-) -> Offsets {
+) -> (Offsets, TopicIds) {
     let Some(partitions) = partitions else { return std::future::pending().await };
     if partitions.is_empty() {
-        return Offsets::new();
+        return Default::default();
     }
 
     loop {
-        match group.state().coordinator.fetch_offsets(Some(&partitions), true).await {
+        match group.state().coordinator.fetch_start_offsets(&partitions).await {
             Ok(offsets) => return offsets,
             // The error recurs, so it can be dropped if the queue is full.
             Err(error) => drop(errors.try_send(error)),
@@ -242,7 +242,7 @@ async fn commit_periodically(group: &Group, superseded: &Notify) {
             let _lock = group.state().commit_lock.lock().await;
             group.auto_commit().await.inspect_err(log_failed_commit)
         };
-        tokio::select! {
+        select! {
             _ = commit => {}
             () = superseded.notified() => {}
         }

@@ -13,7 +13,7 @@ use minikafka_model::Offset;
 
 use super::handle::Group;
 use crate::config::OffsetReset;
-use crate::coordinator::{Offsets, Partitions, TopicPartition};
+use crate::coordinator::{Offsets, Partitions, TopicIds, TopicPartition};
 
 /// A removed partition that this member had reset.
 struct Removed {
@@ -28,21 +28,38 @@ pub(super) struct Resets {
     /// The commit with which each partition was assigned. Empty unless `auto.offset.reset` is `latest`.
     assigned: BTreeMap<TopicPartition, Option<Offset>>,
     removed: BTreeMap<TopicPartition, Removed>,
+    /// The id that each topic had when this member first read it. Empty unless `auto.offset.reset` is `latest`.
+    first_ids: TopicIds,
 }
 
 impl Resets {
     /// Adds partitions to the consumer: at a remembered offset, or else at their commit in `offsets`, or else
     /// according to `auto.offset.reset`.
-    pub(super) fn assign(&mut self, group: &Group, partitions: &Partitions, offsets: &Offsets) {
+    pub(super) fn assign(
+        &mut self,
+        group: &Group,
+        partitions: &Partitions,
+        offsets: &Offsets,
+        ids: &TopicIds,
+    ) {
         let policy = group.config().auto_offset_reset;
-        for key in partitions {
+        for key @ (topic, _) in partitions {
             let committed = offsets.get(key).map(|committed| committed.offset);
+            let topic_id = ids.get(topic).copied();
+            let is_recreated = policy == OffsetReset::Latest
+                && topic_id.is_some_and(|id| *self.first_ids.entry(topic.clone()).or_insert(id) != id);
+
             match self.removed.remove(key) {
+                // All records of a recreated topic are newer than this member, so none is skipped.
+                _ if is_recreated => {
+                    group.state().positions.assign_committed(key, offsets.get(key), OffsetReset::Earliest);
+                }
                 Some(removed) if removed.committed == committed => {
                     group.state().positions.assign_instead(key, committed, removed.resume_at);
                 }
                 _ => group.state().positions.assign_committed(key, offsets.get(key), policy),
             }
+            group.state().positions.set_topic_id(key, topic_id);
             if policy == OffsetReset::Latest {
                 self.assigned.insert(key.clone(), committed);
             }

@@ -21,7 +21,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::error::Error;
 
@@ -100,6 +100,7 @@ impl State {
 pub(super) struct Session {
     state: Mutex<State>,
     expired: Notify,
+    doubted: Notify,
 }
 
 impl Session {
@@ -220,10 +221,16 @@ impl Session {
         state.expiry = None;
     }
 
-    /// When the next heartbeat is due. It counts from when the last accepted one was sent, because a blocked
-    /// runtime may have read the response much later.
-    pub(super) fn next_heartbeat(&self, interval: Duration) -> Instant {
-        self.state().renewed_at.map_or_else(Instant::now, |sent| sent + interval)
+    /// Waits until the next heartbeat is due. The interval counts from when the last accepted one was sent, because
+    /// a blocked runtime may have read the response much later.
+    pub(super) async fn heartbeat_due(&self, interval: Duration) {
+        let due = self.state().renewed_at.map_or_else(Instant::now, |sent| sent + interval);
+        let _ = timeout_at(due, self.doubted.notified()).await;
+    }
+
+    /// Makes the next heartbeat due at once, so that it shows whether the member has been expelled.
+    pub(super) fn doubt(&self) {
+        self.doubted.notify_one();
     }
 
     /// Stops the session's clock until the result is dropped.

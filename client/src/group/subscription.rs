@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_model::ErrorCode;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::config::ConfigError;
 use crate::error::Error;
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION};
 use crate::shared::{Shared, known_topic};
+use crate::watch;
 
 pub(super) type Topics = BTreeSet<String>;
 type Filter = dyn Fn(&str) -> bool + Send + Sync;
@@ -54,7 +54,7 @@ impl Resolver<'_> {
                     Subscription::Filter(filter) => self.follow_filter(&**filter).await,
                 }
             };
-            tokio::select! {
+            select! {
                 error = follow => return error,
                 _ = changes.changed() => {}
             }

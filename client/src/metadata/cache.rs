@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use minikafka_model::ErrorCode;
 use minikafka_security::Resolver;
 use minikafka_wire::metadata::{MetadataRequest, MetadataResponse, RequestTopic};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +19,7 @@ use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
 use crate::connection::{Connection, Connector, Lane, Pool, Request};
 use crate::error::{BrokerError, Error};
+use crate::watch;
 
 /// How long to wait for one broker before trying another. A paused broker accepts connections but never
 /// responds.
@@ -26,6 +27,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of brokers that refreshes are spread over once the metadata may be stale.
 const METADATA_SOURCES: usize = 3;
+
+/// With the default backoff, refused connections are reported after about a second, once in each outage.
+const FAILURES_BEFORE_WARNING: u32 = 3;
 
 /// How many brokers of a response are looked up before they are needed. Each look-up takes a thread.
 const PREFETCHED_NAMES: usize = 32;
@@ -200,9 +204,14 @@ impl MetadataCache {
         let mut failures = 0;
         loop {
             let old = tokio::time::sleep(self.config.metadata_max_age);
-            tokio::select! { () = self.wanted.notified() => {}, () = old => {} }
+            select! { () = self.wanted.notified() => {}, () = old => {} }
             let result = self.request().await;
             let pause = backoff.pause(failures);
+            if let Err(error) = &result
+                && failures == FAILURES_BEFORE_WARNING
+            {
+                tracing::warn!("no broker responds, and the client keeps trying: {error}");
+            }
             failures = if result.is_err() { failures.saturating_add(1) } else { 0 };
             self.known.send_modify(|known| {
                 known.tries += 1;
@@ -310,7 +319,7 @@ impl MetadataCache {
                 tokio::time::sleep(ATTEMPT_TIMEOUT).await;
                 self.any_except(&tried).await
             };
-            tokio::select! {
+            select! {
                 Some((index, result)) = calls.next() => match result {
                     Ok(response) => {
                         tried[..index].iter().for_each(|slow| slow.close("a response is overdue"));

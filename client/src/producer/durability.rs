@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode, TopicId};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::{min_isr_of_response, min_isr_request};
@@ -18,6 +18,7 @@ use crate::connection::OwnLane;
 use crate::error::Error;
 use crate::metadata::TopicView;
 use crate::shared::Shared;
+use crate::watch;
 
 /// The longest wait between failed lookups that no write waits for.
 const MAX_IDLE_BACKOFF: Duration = Duration::from_secs(300);

@@ -15,6 +15,7 @@ mod min_isr;
 mod partitioner;
 mod rules;
 mod send_error;
+mod send_queue;
 mod sender;
 mod session;
 mod state;
@@ -31,6 +32,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{PartitionIndex, WallMs};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::task::coop;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -50,6 +52,7 @@ use crate::shared::{Shared, known_topic};
 use accumulator::Accumulator;
 use durability::DurabilityCache;
 use rules::Rules;
+use send_queue::{Place, SendQueue};
 use sender::Sender;
 use state::ProducerState;
 
@@ -58,8 +61,8 @@ use state::ProducerState;
 /// When the last clone is dropped, buffered records are still sent as long as the runtime is running. Use
 /// [`Producer::close`] to wait for them.
 ///
-/// Records of a partition are stored in `send` order. With idempotence (the default), retries create no
-/// duplicates.
+/// Records of a partition are stored in the order in which their `send` or `send_and_wait` was first polled, also
+/// if those run concurrently. With idempotence (the default), retries create no duplicates.
 #[derive(Clone)]
 pub struct Producer {
     core: Arc<ProducerState>,
@@ -82,6 +85,7 @@ impl Producer {
             wake: Notify::new(),
             resolved: Notify::new(),
             memory_waiters: AtomicUsize::new(0),
+            send_queue: SendQueue::default(),
             durability_cache: DurabilityCache::new(shared.clone()),
             runtime: tokio::runtime::Handle::current(),
             stopped: CancellationToken::new(),
@@ -116,26 +120,30 @@ impl Producer {
     }
 
     async fn enqueue(&self, record: &Record) -> Result<Delivery, EnqueueError> {
-        // Yield periodically. Otherwise a send loop on a single-threaded runtime starves the sender until the
-        // buffer is full.
-        tokio::task::coop::consume_budget().await;
-        match self.try_send(record) {
-            // Time or newer metadata may cure these.
-            Err(
-                EnqueueError::NotKnownYet { .. }
-                | EnqueueError::NoSuchPartition { .. }
-                | EnqueueError::BufferFull { .. }
-                | EnqueueError::Metadata { .. }
-                | EnqueueError::PromiseTooWeak { .. },
-            ) => {}
-            result => return result,
+        // A send loop on a single-threaded runtime must yield now and then, or it starves the sender until the
+        // buffer is full. Other sends could pass this one meanwhile, so it yields only with a place.
+        if coop::has_budget_remaining() && self.core.send_queue.is_empty_for(&record.topic) {
+            coop::consume_budget().await;
+            match self.try_send(record) {
+                // Time or newer metadata may cure these.
+                Err(
+                    EnqueueError::NotKnownYet { .. }
+                    | EnqueueError::NoSuchPartition { .. }
+                    | EnqueueError::BufferFull { .. }
+                    | EnqueueError::Metadata { .. }
+                    | EnqueueError::PromiseTooWeak { .. },
+                ) => {}
+                result => return result,
+            }
         }
 
-        let waiting = one_call(self.wait_and_enqueue(record));
+        let place = self.core.send_queue.join(&record.topic);
+        coop::consume_budget().await;
+        let waiting = one_call(self.wait_and_enqueue(record, &place));
         self.core.stopped.run_until_cancelled(waiting).await.unwrap_or(Err(EnqueueError::Closed))
     }
 
-    async fn wait_and_enqueue(&self, record: &Record) -> Result<Delivery, EnqueueError> {
+    async fn wait_and_enqueue(&self, record: &Record, place: &Place<'_>) -> Result<Delivery, EnqueueError> {
         let Shared { config, metadata_cache, .. } = &*self.core.shared;
         let deadline = call_started() + config.max_block;
         let size = self.validate(record)?;
@@ -148,12 +156,21 @@ impl Producer {
         {
             self.await_partition(&record.topic, partition, deadline).await;
         }
+        // A record that is refused anyway does not wait for its turn or for memory.
+        if let Some(topic) = metadata_cache.view().topic(&record.topic) {
+            self.core.await_min_isr(topic, deadline).await?;
+        }
+
+        // Earlier sends to the topic have its metadata too by now, so they wait for memory.
+        let buffer_full =
+            |_| EnqueueError::BufferFull { limit: config.buffer_memory, after: config.max_block };
+        tokio::time::timeout_at(deadline, place.turn()).await.map_err(buffer_full)?;
         let memory = match self.try_reserve(size) {
             Some(memory) => memory,
             None => self.reserve(size, deadline).await?,
         };
 
-        // The min ISR comes last, because it could expire during another wait.
+        // The min ISR is checked again, because it could expire during those waits.
         let view = metadata_cache.view();
         let Some(topic) = view.topic(&record.topic) else {
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
@@ -162,7 +179,7 @@ impl Producer {
         self.append(topic, record, memory)
     }
 
-    /// As [`Producer::send`], without waiting.
+    /// As [`Producer::send`], without waiting. Its record may be stored before those of sends that still wait.
     ///
     /// # Errors
     /// Fails as `send` does, and also when `send` would wait.

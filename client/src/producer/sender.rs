@@ -90,7 +90,7 @@ impl Sender {
                 }
             };
 
-            tokio::select! {
+            select! {
                 biased;
                 () = stop.cancelled(), if final_batch.is_none() => {
                     final_batch = Some(self.core.accumulator().flush());

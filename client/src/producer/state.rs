@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::accumulator::Accumulator;
 use super::durability::DurabilityCache;
 use super::rules::Rules;
+use super::send_queue::SendQueue;
 use crate::shared::Shared;
 
 /// The shared state of a producer.
@@ -26,6 +27,8 @@ pub(crate) struct ProducerState {
     pub(super) resolved: Notify,
     /// The number of callers waiting for buffer memory.
     pub(super) memory_waiters: AtomicUsize,
+    /// The sends that have not buffered their record yet.
+    pub(super) send_queue: SendQueue,
     pub(super) durability_cache: DurabilityCache,
     /// Whether `close` was called, after which records are refused.
     pub(super) closing: AtomicBool,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, Uuid};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -23,6 +23,7 @@ use crate::error::Error;
 use crate::group::random_id;
 use crate::metadata::Interest;
 use crate::shared::Shared;
+use crate::watch;
 
 /// The Java client's default of `max.poll.records`.
 const DEFAULT_MAX_RECORDS: i32 = 500;
@@ -154,7 +155,7 @@ impl ShareConsumer {
                 return Ok(records);
             }
 
-            tokio::select! {
+            select! {
                 // A response that arrived while the application was busy comes before an overdue error.
                 biased;
                 Some(error) = self.errors.recv() => return Err(error),

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use minikafka_model::{ErrorCode, Uuid};
 use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::connection::Connection;
 use crate::coordinator::{Coordinator, flatten};
 use crate::error::Error;
+use crate::watch;
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;

@@ -1,0 +1,14 @@
+//! `tokio::select!`, which in tests draws its first branch from the simulation's seed.
+
+#[cfg(not(test))]
+macro_rules! select {
+    ($($branches:tt)*) => { tokio::select! { $($branches)* } };
+}
+
+/// tokio's own generator can be seeded only with `--cfg tokio_unstable`. So this uses the internal form of its
+/// macro, which takes the number of the first branch.
+#[cfg(test)]
+macro_rules! select {
+    (biased; $($branches:tt)*) => { tokio::select! { biased; $($branches)* } };
+    ($($branches:tt)*) => { tokio::select!(@{ start={ fastrand::u32(..BRANCHES) }; () } $($branches)*) };
+}
