@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures::{StreamExt, stream};
 use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, QuotaEntity, QuotaFilter, Record};
 use minikafka_testing::{ApiKey, ErrorCode, FaultKind, KafkaApi, TestCluster, Then};
 
@@ -203,4 +204,17 @@ async fn records_round_trip_at_the_limits_of_the_java_clients_ranges() {
         let next = tokio::time::timeout(TIMEOUT, consumer.next()).await.expect("in time");
         assert_eq!(next.expect("open").expect("a record").value, Some(value.into()));
     }
+}
+
+/// The first sends wait for the topic's metadata, and later ones for their task's budget.
+#[tokio::test]
+async fn concurrent_sends_are_stored_in_the_order_of_their_first_poll() {
+    let cluster = long_timers().start().await.expect("it starts");
+    let producer = cluster.client().build().expect("a client").producer();
+    let records = (0..5000).map(|number: i64| Record::to("ordered").key("k").value(number.to_string()));
+
+    let sends = stream::iter(records).map(|record| producer.send_and_wait(record)).buffered(500);
+    let offsets: Vec<_> =
+        sends.map(|stored| stored.expect("stored").offset.expect("known").0).collect().await;
+    assert_eq!(offsets, (0..5000).collect::<Vec<_>>());
 }
