@@ -21,7 +21,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -36,6 +36,7 @@ use super::table::Table;
 use super::validate::{self, Lookup, LookupResult};
 use crate::backoff::Backoff;
 use crate::connection::OwnLane;
+use crate::coordinator::TopicIds;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION};
 use crate::shared::{Shared, known_topic};
@@ -72,7 +73,7 @@ struct Round<'a> {
     now: Instant,
     /// Whether each partition has its own stream.
     is_partitioned: bool,
-    assigned_topics: Option<Arc<BTreeSet<TopicId>>>,
+    assigned_topics: Arc<TopicIds>,
     /// See [`draining_brokers`].
     draining: BTreeMap<BrokerId, Instant>,
     /// When partitions without a leader are tried again. If each had its own jitter, an idle one could be
@@ -202,13 +203,15 @@ impl Fetcher {
             round.wake_after_backoff(position);
             return;
         }
-        let is_assigned =
-            round.assigned_topics.as_ref().zip(topic_id).is_none_or(|(ids, id)| ids.contains(&id));
-        let Some(leader) = leader.filter(|_| is_assigned) else {
+        let Some(leader) = leader else {
             self.wait_for_leader(round, key, position);
             return;
         };
-        if !position.is_of_another_topic(topic_id) && awaits_metadata(position, leader_epoch, round.now) {
+
+        let assigned_id = round.assigned_topics.get(&**topic).copied();
+        let has_unassigned_id = assigned_id.zip(topic_id).is_some_and(|(assigned, known)| assigned != known);
+        let is_same_topic = !position.is_of_another_topic(topic_id);
+        if has_unassigned_id || (is_same_topic && awaits_metadata(position, leader_epoch, round.now)) {
             self.wait_for_leader(round, key, position);
             return;
         }

@@ -17,7 +17,7 @@ use super::decode::PartitionKey;
 use super::position::{Position, Start};
 use super::table::{NextRecord, Signals, Table, key_of};
 use crate::config::OffsetReset;
-use crate::coordinator::{CommittedOffset, Offsets, Revocations, TopicPartition};
+use crate::coordinator::{CommittedOffset, Offsets, Revocations, TopicIds, TopicPartition};
 use crate::metrics::Metrics;
 
 /// A handle to a consumer's positions. It is cheap to clone and can be used while the stream is read.
@@ -149,9 +149,9 @@ impl Positions {
         }
     }
 
-    /// Reads only the topics with these ids from now on.
-    pub(crate) fn restrict_to(&self, topics: impl Iterator<Item = TopicId>) {
-        self.table().assigned_topics = Some(Arc::new(topics.collect()));
+    /// Reads these topics only under these ids from now on. Other topics are not affected.
+    pub(crate) fn set_assigned_topics(&self, topics: TopicIds) {
+        self.table().assigned_topics = Arc::new(topics);
         self.signals.wake.notify_one();
     }
 

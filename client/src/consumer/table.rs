@@ -4,11 +4,10 @@
 //! consumer's stream reads the responses in their order of arrival, so that no partition starves another.
 //! After `into_partitions`, each partition is polled by its own stream instead.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use minikafka_model::TopicId;
 use minikafka_model::batch::TimestampType;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -16,7 +15,7 @@ use tokio::time::Instant;
 use super::decode::{ConsumerRecord, PartitionKey};
 use super::position::{Buffered, FetchEvent, Position, Start};
 use super::topic_names::TopicNames;
-use crate::coordinator::{CommittedOffset, Revocations};
+use crate::coordinator::{CommittedOffset, Revocations, TopicIds};
 use crate::error::Error;
 use crate::metrics::{Counters, Meter, Metrics};
 
@@ -39,7 +38,7 @@ pub(super) struct Table {
     pub(super) topic_names: TopicNames,
     /// The topics of a member whose partitions are assigned by id (KIP-848). It must not follow a name to a
     /// recreated topic, whose partitions may belong to others.
-    pub(super) assigned_topics: Option<Arc<BTreeSet<TopicId>>>,
+    pub(super) assigned_topics: Arc<TopicIds>,
     /// Lets a transaction notice that the offsets it has read no longer apply.
     pub(super) revocations: Revocations,
     /// Whether each partition has its own stream. The consumer's stream then has only errors.

@@ -73,7 +73,8 @@ impl Protocol for ConsumerProtocol {
             let has_grown = next != self.owned;
             let lacks_names = next.len() < self.target.len();
             if has_grown || announced_epoch != Some(self.epoch) {
-                member.group.state().positions.restrict_to(next.keys().map(|&(id, _)| TopicId(id)));
+                let topics = next.iter().map(|(&(id, _), name)| (name.clone(), TopicId(id)));
+                member.group.state().positions.set_assigned_topics(topics.collect());
                 member.assign(by_name(&next), self.epoch);
                 self.owned = next;
                 announced_epoch = Some(self.epoch);
