@@ -12,7 +12,7 @@ The archives in tests/upgrade hold:
   groups, transactions and their offsets, ACLs, SCRAM users, quotas, dynamic configs, and deletions.
 - `release-0.3.0-{stopped,killed}.tar.gz`: The same at feature level 1, with updates of share state and, after
   the stop, checksums in the shutdown markers.
-- `release-0.4.0-…` and `release-0.5.0-…`: The same at feature level 2, with a replica that is being moved and a
+- `release-0.4.0-…` to `release-0.6.0-…`: The same at feature level 2, with a replica that is being moved and a
   broker whose directory was replaced.
 - `dynamic-voters.tar.gz`: Two killed controllers whose snapshot and log hold added and removed voters, and
   their broker.

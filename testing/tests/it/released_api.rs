@@ -1,4 +1,4 @@
-//! Programs written against the client and testing APIs of every release, from def44c5 to fa26557.
+//! Programs written against the client and testing APIs of every release, from def44c5 to e29fbd5.
 //!
 //! This file is frozen: if it stops compiling or passing, fix the library. The struct literals and matches
 //! are exhaustive on purpose, because a new field or variant would break users too.
@@ -7,6 +7,7 @@ mod fdf76a1;
 mod v0_3_0;
 mod v0_4_0;
 mod v0_5_0;
+mod v0_6_0;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

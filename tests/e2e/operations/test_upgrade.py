@@ -28,10 +28,16 @@ from upgrade_fixture import (
 )
 
 # The name of each pair of archives, and its format version.
-RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6, "release-0.4.0": 8, "release-0.5.0": 9}
+RELEASES = {
+    "release-0.2.0": 5,
+    "release-0.3.0": 6,
+    "release-0.4.0": 8,
+    "release-0.5.0": 9,
+    "release-0.6.0": 10,
+}
 ARCHIVES = {f"format-{version}": version for version in range(1, 11)} | RELEASES
 # The oldest and the newest data. The other archives are slow tests.
-IN_THE_GATE = {"format-1-killed", "format-10-killed", "release-0.5.0-stopped", "release-0.5.0-killed"}
+IN_THE_GATE = {"format-1-killed", "format-10-killed", "release-0.6.0-stopped", "release-0.6.0-killed"}
 
 
 def archives(names):
