@@ -382,7 +382,7 @@ impl Directory {
         let disk = &*self.disk;
         let root = &self.config.directory;
         disk.create_dir(root).at(DiskOp::CreateDir, root)?;
-        if let Some(parent) = root.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        if let Some(parent) = root.parent() {
             files::sync_dir(disk, parent)?;
         }
 
