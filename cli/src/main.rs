@@ -60,9 +60,7 @@ fn main() -> ExitCode {
     }
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let output = arguments.command.output();
-    if matches!(arguments.command, Command::Broker(_) | Command::Controller(_) | Command::Node(_)) {
-        minikafka_node::start_malloc_trimmer();
-    } else {
+    if !matches!(arguments.command, Command::Broker(_) | Command::Controller(_) | Command::Node(_)) {
         // A node configures its own logging. Other commands log only warnings about the client configuration.
         log_config_warnings();
     }

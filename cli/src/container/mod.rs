@@ -5,8 +5,10 @@
 //! watch, stop and start the node, and with `MINIKAFKA_UI_PORT` it starts a UI server of its own.
 
 mod bitnami;
+mod dynamic_quorum;
 mod listeners;
 mod process;
+mod program;
 mod role;
 mod secret_files;
 mod settings;
@@ -28,12 +30,13 @@ use minikafka_lab::view;
 use minikafka_lab_engine::{Agent, Supervisor, serve_agent};
 use minikafka_model::config::{Resolved, broker_key, check_pem_value, is_secret, keys};
 use minikafka_model::properties;
+use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
-use minikafka_node::{ConfigProblems, LoadedConfig, load_config_text, load_config_texts};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Container;
 use process::NodeProcess;
+use program::Program;
 use role::Role;
 use settings::Settings;
 
@@ -64,28 +67,14 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
         errln!("WARN cannot start the web UI: {error}");
     }
 
+    let program = Program::for_role(settings.role).map_err(Failure::error)?;
+    let node = NodeProcess::new(program, settings, file_name.unwrap_or_default());
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    let code = runtime.block_on(supervise(NodeProcess::new(settings, file_name.unwrap_or_default()), lab));
+    let code = runtime.block_on(supervise(node, lab));
     // Do not wait for a DNS lookup of the agent.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
-}
-
-/// Loads the text that the entry point has passed to its node. Errors cite the mounted file, and for a derived setting
-/// the line that `minikafka container --print` shows.
-pub(crate) fn load_passed_config(
-    input: &Path,
-    file_name: &str,
-    command_line: &[(String, String)],
-) -> Result<LoadedConfig, ConfigProblems> {
-    let text = read_text(input)
-        .map_err(|error| ConfigProblems(vec![format!("{} cannot be read: {error}", input.display())]))?;
-    // The mounted file may be the output of `--print`, and have that heading too.
-    let (file, derived) = text.split_at(text.rfind(settings::DERIVED_HEADING).unwrap_or(0));
-    let derived = "\n".repeat(file.lines().count()) + derived;
-    let texts = [(file_name, file), ("container --print", &derived)];
-    load_config_texts(&texts, minikafka_node::environment(), command_line)
 }
 
 /// What the node will load, with the values of config providers. If that is invalid, the node itself reports it.

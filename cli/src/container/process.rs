@@ -2,18 +2,20 @@
 
 use std::io::{self, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 
 use minikafka_lab_engine::Supervisor;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process};
 
+use super::program::Program;
 use super::settings::Settings;
 
 const STOPPED_BY_LAB: &str =
     "INFO The lab stopped this node. Start it from the lab, or restart the container.";
 
 pub(super) struct NodeProcess {
+    program: Program,
     settings: Settings,
     /// The name of the mounted configuration, or empty.
     file_name: String,
@@ -30,8 +32,8 @@ struct State {
 }
 
 impl NodeProcess {
-    pub(super) fn new(settings: Settings, file_name: String) -> Self {
-        Self { settings, file_name, state: Mutex::default() }
+    pub(super) fn new(program: Program, settings: Settings, file_name: String) -> Self {
+        Self { program, settings, file_name, state: Mutex::default() }
     }
 
     /// Passes on a signal that the container received.
@@ -90,8 +92,8 @@ impl Supervisor for NodeProcess {
     /// The node gets its own process group. Otherwise it would receive Ctrl-C from both the terminal and this
     /// process, and a second signal makes it exit immediately.
     fn start(&self) -> io::Result<()> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args([self.settings.role.name(), "--config", "/dev/stdin"]);
+        let mut command = self.program.command();
+        command.args(["--config", "/dev/stdin"]);
         command.arg(format!("--mounted={}", self.file_name));
         // When process 1 dies, the kernel kills the whole container. A SIGTERM just before that would let the
         // node request a controlled shutdown, and `docker kill` would not look like a crash.

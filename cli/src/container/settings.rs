@@ -10,21 +10,21 @@ use std::path::Path;
 
 use minikafka_command::{bare_address, read_text};
 use minikafka_model::properties;
-use minikafka_node::{key_of_variable, may_be_empty};
+use minikafka_node::{DERIVED_HEADING, key_of_variable, may_be_empty};
 use minikafka_security::sasl::JaasFile;
 
 use super::role::Role;
 use super::sources::{CLUSTER_NAMES, DATA, HTTP_LISTEN, SERVERS, Sources, VOTERS};
 use super::web_ui::{self, WebUi};
-use super::{bitnami, listeners, secret_files, variables, zookeeper};
+use super::{bitnami, dynamic_quorum, listeners, secret_files, variables, zookeeper};
 use crate::args::CONTAINER_HTTP;
 
-/// Separates the mounted file from what is derived.
-pub(super) const DERIVED_HEADING: &str = "# The image's defaults, completed from the environment.\n";
 /// The default cluster id, which is the same as in Apache's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Where the image's `kafka-storage format` leaves the cluster id and the first SCRAM users.
 const FORMATTED: &str = "/etc/kafka/format.properties";
+/// The entry of that file that is no setting, but holds the flags of `format` about the first controllers.
+const QUORUM_FLAGS: &str = "quorum.flags";
 /// Variables that configure the JVM or another image and are ignored.
 const IGNORED_VARIABLES: &[&str] = &[
     "KAFKA_HEAP_OPTS",
@@ -85,11 +85,7 @@ pub(crate) fn complete(
     let id = sources.key("broker.id").unwrap_or_else(|| "1".to_owned());
     let id = sources.or("node.id", &id);
     let cluster = CLUSTER_NAMES.map(|name| sources.take(name)).into_iter().flatten().next();
-    for (_, key, value) in properties::parse(&read_text(sources.path(FORMATTED)).unwrap_or_default()) {
-        if !value.is_empty() {
-            sources.set(&key, value);
-        }
-    }
+    let quorum_flags = apply_format(&mut sources);
     match cluster {
         Some(cluster) => sources.set("minikafka.cluster.id", cluster),
         None => drop(sources.or("minikafka.cluster.id", CLUSTER_ID)),
@@ -108,6 +104,7 @@ pub(crate) fn complete(
     listeners::complete(&mut sources, role, &id, host);
     listeners::add_requested_inter_broker_listener(&mut sources, host);
     add_only_controller(&mut sources, role, &id, host);
+    dynamic_quorum::require_voters(&mut sources, role, &id, &quorum_flags)?;
     secret_files::apply(&mut sources)?;
     let client_properties = bitnami::secure(&mut sources)?;
     listeners::isolate_single_node(&mut sources, role, &id);
@@ -127,6 +124,19 @@ pub(crate) fn complete(
         web_ui,
         warnings: sources.warnings,
     })
+}
+
+/// Takes over the settings that `kafka-storage format` has left, and returns its flags about the first controllers.
+fn apply_format(sources: &mut Sources) -> String {
+    let mut quorum_flags = String::new();
+    for (_, key, value) in properties::parse(&read_text(sources.path(FORMATTED)).unwrap_or_default()) {
+        if key == QUORUM_FLAGS {
+            quorum_flags = value;
+        } else if !value.is_empty() {
+            sources.set(&key, value);
+        }
+    }
+    quorum_flags
 }
 
 /// Makes this node the only voter if none is configured. Since Kafka 4, a configuration may name only a

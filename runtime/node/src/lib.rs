@@ -1,7 +1,7 @@
-//! The process runtime of brokers and controllers: disk, clock, configuration, telemetry, HTTP, shutdown and
-//! threads.
+//! The process runtime of brokers and controllers: start-up, disk, clock, configuration, telemetry, HTTP,
+//! shutdown and threads.
 //!
-//! This crate is independent of the node's role. All `unsafe` code of the workspace is in [`platform`].
+//! This crate depends on neither role. All `unsafe` code of the workspace is in [`platform`].
 
 mod certificates;
 mod clock;
@@ -34,8 +34,10 @@ mod placeholders;
 pub mod platform;
 mod proxy;
 mod ready_file;
+mod role_binary;
 mod security;
 mod shutdown;
+mod startup;
 mod telemetry;
 mod threads;
 mod transport;
@@ -75,11 +77,13 @@ pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds, start_malloc_trimmer};
 pub use proxy::Proxy;
 pub use ready_file::{ReadyFile, ReadyFileError};
+pub use role_binary::RoleBinary;
 pub use security::{
     NodeSecurity, SecurityError, http_access, keep_files_private, protect_files, restricts_http,
     warn_if_exposed,
 };
 pub use shutdown::Shutdown;
+pub use startup::{DERIVED_HEADING, NodeArguments, OnWrongRole, StartupError, start_process};
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use transport::{OtherHost, Transport};

@@ -66,10 +66,13 @@ pub fn load_config(
     command_line: &[(String, String)],
 ) -> Result<LoadedConfig, ConfigProblems> {
     let Some(file) = file else { return load_config_text("", "", environment, command_line) };
-    let text = std::fs::File::open(file)
+    load_config_text(&file.display().to_string(), &read_config_file(file)?, environment, command_line)
+}
+
+pub(crate) fn read_config_file(file: &Path) -> Result<String, ConfigProblems> {
+    std::fs::File::open(file)
         .and_then(properties::read_text)
-        .map_err(|error| ConfigProblems(vec![format!("{} cannot be read: {error}", file.display())]))?;
-    load_config_text(&file.display().to_string(), &text, environment, command_line)
+        .map_err(|error| ConfigProblems(vec![format!("{} cannot be read: {error}", file.display())]))
 }
 
 /// Like [`load_config`], but takes the file's contents.

@@ -140,6 +140,52 @@ fn the_only_bootstrap_server_is_the_only_controller() {
 }
 
 #[test]
+fn a_dynamic_quorum_is_refused_with_the_voters_to_set() {
+    const FORMAT: &str = "STORAGE_FORMAT_ARGS";
+    const LISTED: &str = "1@a:9093:JEXY6aqzQY-32P5TStzaFg,2@[::1]:9093:MvDxzVmcRsaTz33bUuRU6A";
+    const ADVICE: &str = "KAFKA_CONTROLLER_QUORUM_VOTERS: 1@a:9093,2@[::1]:9093\n";
+    let root = tempfile::tempdir().expect("a directory");
+    let data = root.path().join("data");
+    let attempt = |variables: &[(&str, &str)]| {
+        let common = [
+            ("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "a:9093,[::1]:9093"),
+            ("KAFKA_LOG_DIRS", data.to_str().expect("text")),
+        ];
+        let env = common.iter().chain(variables).map(|(name, value)| (name.to_string(), value.to_string()));
+        complete(&env.collect(), None, "box", root.path()).map(drop)
+    };
+    let flags = format!("--initial-controllers {LISTED}");
+
+    for (variable, value, advice) in [
+        (FORMAT, flags.as_str(), ADVICE),
+        (FORMAT, &format!("--ignore-formatted -I='{LISTED}'"), ADVICE),
+        (FORMAT, "--standalone", "KAFKA_CONTROLLER_QUORUM_VOTERS: 1@HOST:PORT"),
+        ("KAFKA_INITIAL_CONTROLLERS", LISTED, ADVICE),
+    ] {
+        let refusal = attempt(&[(variable, value)]).expect_err(value);
+        assert!(refusal.starts_with(variable) && refusal.contains(advice), "{refusal}");
+    }
+
+    // A joining controller, a broker, and a node that has followed the advice.
+    assert_eq!(attempt(&[(FORMAT, "--no-initial-controllers")]), Ok(()));
+    assert_eq!(attempt(&[(FORMAT, &flags), ("KAFKA_PROCESS_ROLES", "broker")]), Ok(()));
+    assert_eq!(attempt(&[(FORMAT, &flags), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093")]), Ok(()));
+
+    let format = root.path().join("etc/kafka");
+    std::fs::create_dir_all(&format).expect("a directory");
+    std::fs::write(format.join("format.properties"), format!("quorum.flags={flags}\n")).expect("written");
+    assert!(attempt(&[]).expect_err("the flags of kafka-storage").contains(ADVICE));
+
+    // An earlier attempt has left an empty log. With records in it, the node knows its voters.
+    let segment = data.join("__cluster_metadata-0/00000000000000000000.log");
+    std::fs::create_dir_all(segment.parent().expect("a parent")).expect("a directory");
+    std::fs::write(&segment, "").expect("written");
+    assert!(attempt(&[]).is_err());
+    std::fs::write(&segment, "records").expect("written");
+    assert_eq!(attempt(&[]), Ok(()));
+}
+
+#[test]
 fn unknown_roles_are_rejected() {
     let env = BTreeMap::from([("KAFKA_PROCESS_ROLES".to_owned(), "zookeeper".to_owned())]);
     let refusal = complete(&env, None, "box", Path::new("/nonexistent")).expect_err("no role");

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 /// The workspace crates that each crate may depend on, directly or transitively.
 ///
 /// `node` depends on `storage` to implement its `Disk` trait for the operating system. In `model` that trait
-/// would add I/O to a crate of plain types, and it is too small for a crate of its own. The command line uses
-/// `storage` directly to dump log files.
+/// would add I/O to a crate of plain types, and it is too small for a crate of its own. It depends on `explain` for
+/// the warnings about risky settings. The command line uses `storage` directly to dump log files.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("wire", &["model"]),
@@ -100,7 +100,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("codec", &["model", "wire", "security"]),
     ("security", &["model"]),
-    ("node", &["model", "security", "storage"]),
+    ("node", &["model", "security", "storage", "explain"]),
     ("proto", &["model", "storage", "node", "security", "metadata", "explain", "watch"]),
     (
         "broker",

@@ -1,0 +1,148 @@
+//! What every node's process does before its broker or controller starts.
+//!
+//! `minikafka-broker`, `minikafka-controller` and `minikafka broker|controller|node` all run [`start_process`], so
+//! they load the same settings and log the same lines.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use minikafka_explain::{quorum_risk, setting_risk};
+use minikafka_model::config::{Resolved, Roles, keys};
+
+use crate::load_config::{
+    ConfigProblems, LoadedConfig, environment, load_config, load_config_texts, read_config_file,
+};
+use crate::log_output::rotate_log;
+use crate::log_rotation::ROTATED_LOG_VARIABLE;
+use crate::panics::exit_on_panic;
+use crate::platform::{end_with_parent, start_malloc_trimmer};
+use crate::security::protect_files;
+use crate::telemetry::{LogFormat, init_telemetry};
+use crate::version::IS_UNOPTIMISED;
+
+/// In the text that a container's entry point passes to its node, this line follows the mounted file and precedes
+/// the settings that the entry point has derived.
+pub const DERIVED_HEADING: &str = "# The image's defaults, completed from the environment.\n";
+
+/// The command line of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeArguments {
+    /// `--config`. Without it, the environment and `-X` must have all settings.
+    pub config: Option<PathBuf>,
+    /// The key and value of each `-X`.
+    pub overrides: Vec<(String, String)>,
+    /// `--supervisor`: the id of a parent process, with which the node exits.
+    pub supervisor: Option<u32>,
+    /// `--mounted`: set by a container's entry point, to the name of the mounted file or to nothing.
+    pub mounted: Option<String>,
+}
+
+/// What to do if `process.roles` names other roles than the program runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnWrongRole {
+    Refuse,
+    /// Run the program's role anyway. This lets a broker and a controller share the file of a combined node.
+    Warn,
+}
+
+/// Why a node's process cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartupError {
+    #[error(transparent)]
+    Supervisor(io::Error),
+    /// Each further problem is indented to follow `error: `.
+    #[error("{}", .0.0.join("\n       "))]
+    Config(ConfigProblems),
+}
+
+/// Ties the process to its supervisor, loads the configuration, and starts the log with it. `roles` are those that
+/// the caller is about to run.
+///
+/// # Errors
+/// The supervisor has already exited, or the configuration is invalid.
+pub fn start_process(
+    arguments: &NodeArguments,
+    roles: Roles,
+    on_wrong_role: OnWrongRole,
+) -> Result<Resolved, StartupError> {
+    start_malloc_trimmer();
+    exit_on_panic();
+    if let Some(supervisor) = arguments.supervisor {
+        end_with_parent(supervisor).map_err(StartupError::Supervisor)?;
+    }
+    if let Some(path) = std::env::var_os(ROTATED_LOG_VARIABLE) {
+        rotate_log(path.into());
+    }
+
+    let LoadedConfig { resolved: config, notes } = load(arguments).map_err(StartupError::Config)?;
+    let wrong_role = (config.roles() != roles).then(|| describe_wrong_role(arguments, &config));
+    if let (Some(problem), OnWrongRole::Refuse) = (&wrong_role, on_wrong_role) {
+        return Err(StartupError::Config(ConfigProblems(vec![problem.clone()])));
+    }
+
+    protect_files(&config);
+    start_log(&config);
+    notes.iter().for_each(|note| tracing::warn!("{note}"));
+    risks(&config).iter().for_each(|risk| tracing::warn!("{risk}"));
+    if let Some(problem) = wrong_role {
+        tracing::warn!("{problem}; this program runs only a {}", subcommand_for(roles));
+    }
+    Ok(config)
+}
+
+fn load(arguments: &NodeArguments) -> Result<LoadedConfig, ConfigProblems> {
+    match (&arguments.config, &arguments.mounted) {
+        (Some(input), Some(file_name)) => load_from_entry_point(input, file_name, &arguments.overrides),
+        (file, _) => load_config(file.as_deref(), environment(), &arguments.overrides),
+    }
+}
+
+/// Loads the text that the entry point has passed to its node. Errors cite the mounted file, and for a derived setting
+/// the line that `minikafka container --print` shows.
+fn load_from_entry_point(
+    input: &Path,
+    file_name: &str,
+    overrides: &[(String, String)],
+) -> Result<LoadedConfig, ConfigProblems> {
+    let text = read_config_file(input)?;
+    // The mounted file may be the output of `--print`, and have that heading too.
+    let (file, derived) = text.split_at(text.rfind(DERIVED_HEADING).unwrap_or(0));
+    let derived = "\n".repeat(file.lines().count()) + derived;
+    load_config_texts(&[(file_name, file), ("container --print", &derived)], environment(), overrides)
+}
+
+fn describe_wrong_role(arguments: &NodeArguments, config: &Resolved) -> String {
+    let file = arguments.config.as_ref().map(|path| format!("{}: ", path.display())).unwrap_or_default();
+    let roles = config.text(keys::PROCESS_ROLES.name()).unwrap_or_default();
+    format!("{file}process.roles={roles} is run by `minikafka {}`", subcommand_for(config.roles()))
+}
+
+const fn subcommand_for(roles: Roles) -> &'static str {
+    match (roles.broker, roles.controller) {
+        (true, true) => "node",
+        (false, true) => "controller",
+        _ => "broker",
+    }
+}
+
+fn start_log(config: &Resolved) {
+    let format = match config.get(keys::MINIKAFKA_LOG_FORMAT) {
+        Some("json") => LogFormat::Json,
+        _ => LogFormat::Text,
+    };
+    init_telemetry("info", format);
+
+    tracing::info!("minikafka {} starting, pid {}", env!("CARGO_PKG_VERSION"), std::process::id());
+    if IS_UNOPTIMISED {
+        tracing::info!("this build is unoptimised and several times slower, so do not benchmark it");
+    }
+    config.lines().iter().for_each(|line| tracing::info!("{line}"));
+}
+
+/// Lists the risks of a node's static configuration.
+fn risks(config: &Resolved) -> Vec<String> {
+    let key = keys::DEFAULT_REPLICATION_FACTOR;
+    let replicas = if config.is_given(key.name()) { usize::try_from(config.get(key)).ok() } else { None };
+    let settings = config.given().into_iter().filter_map(|(key, value)| setting_risk(&key, &value, replicas));
+    settings.chain(quorum_risk(config.get(keys::CONTROLLER_QUORUM_VOTERS).len())).collect()
+}
