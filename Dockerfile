@@ -1,8 +1,8 @@
 # Builds two images from source:
-#   docker build --target full -t minikafka .         Debian with bash, Kafka's tool names and start scripts
-#   docker build --target slim -t minikafka:slim .    only the static binary
+#   docker build --target full -t minikafka .         Debian with the three binaries, Kafka's tools and start scripts
+#   docker build --target slim -t minikafka:slim .    only the static `minikafka`
 # Both accept KAFKA_* variables, like Apache's image. The default is one combined node on port 9092.
-# --build-arg MINIKAFKA_PROFILE=dev leaves the binary unoptimised, for a first look.
+# --build-arg MINIKAFKA_PROFILE=dev leaves the binaries unoptimised, for a first look.
 ARG RUST_IMAGE=rust:1.95-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
@@ -19,8 +19,7 @@ ARG MINIKAFKA_PROFILE
 RUN case "${MINIKAFKA_PROFILE}" in '' | release | dev) ;; *) \
     echo "MINIKAFKA_PROFILE is '${MINIKAFKA_PROFILE}'; set it to dev for an unoptimised image, or unset it" >&2; \
     exit 2 ;; esac
-# There is no build of the tests to share here, so their features stay out.
-ENV PROFILE=${MINIKAFKA_PROFILE:-release} TEST_FEATURES=false
+ENV PROFILE=${MINIKAFKA_PROFILE:-release}
 # The dependency layer stays cached until a manifest or the lock file changes.
 COPY --from=manifests /skeleton .
 RUN bash packaging/docker/build-static --dependencies
@@ -33,7 +32,7 @@ RUN bash packaging/docker/pack /minikafka /slim /full
 FROM ${BASE_IMAGE} AS full
 COPY --from=build /full /
 RUN echo 'kafka:x:1000:0:minikafka:/var/lib/kafka:/bin/bash' >>/etc/passwd
-ARG VERSION=0.6.0
+ARG VERSION=0.7.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
@@ -49,7 +48,7 @@ CMD ["/etc/kafka/docker/run"]
 
 FROM scratch AS slim
 COPY --from=build /slim /
-ARG VERSION=0.6.0
+ARG VERSION=0.7.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \

@@ -82,9 +82,7 @@ def main() -> None:
     arguments, flags = parser.parse_known_args()
     chromium = shutil.which("chromium") or parser.error("chromium is not on PATH")
     if not shutil.which(arguments.binary):
-        parser.error(
-            f"{arguments.binary} is missing; run `cargo build --release -p minikafka-cli` or pass --binary"
-        )
+        parser.error(f"{arguments.binary} is missing; run `cargo build --release` or pass --binary")
     expect.set_options(timeout=60_000)
     with cluster(arguments.binary, flags) as address, sync_playwright() as playwright:
         browser = playwright.chromium.launch(

@@ -12,8 +12,7 @@ use serde::Serialize;
 
 use crate::shell::quoted;
 
-const UNOPTIMISED_LINE: &str =
-    "this build is unoptimised; for speed, use `cargo run --release -p minikafka-cli -- up`\n";
+const UNOPTIMISED_LINE: &str = "this build is unoptimised; for speed, use `cargo run --release -- up`\n";
 
 /// Replaces standard output once the supervisor has detached.
 static LOG: Mutex<Option<(PathBuf, File)>> = Mutex::new(None);

@@ -8,7 +8,7 @@ use crate::isolated::minikafka;
 use crate::local_cluster::{LocalCluster, command};
 
 const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
-const RELEASE_COMMAND: &str = "cargo run --release -p minikafka-cli --";
+const RELEASE_COMMAND: &str = "cargo run --release --";
 const RELEASE_RESULT: &str = include_str!("../../../docs/reference/performance/failover-fast.json");
 
 fn names_the_release_build(line: &str) -> bool {

@@ -10,11 +10,11 @@ from namespaces import in_namespaces
 
 # No test compiles or downloads, so these use what tests/run has built and installed.
 PREPARED = {
-    "cargo run -- up --lab": "minikafka up --lab --detach",
+    "cargo build --workspace && target/debug/minikafka up --lab": "minikafka up --lab --detach",
     "cargo build": "minikafka --version",
     "python3 -m venv .venv && .venv/bin/pip install -q confluent-kafka": f"ln -s '{sys.prefix}' .venv",
 }
-RELEASE_BUILD = "cargo run --release -p minikafka-cli --"
+RELEASE_BUILD = "cargo run --release --"
 # The first is the tests. tests/compose/test_readme.py runs the others.
 ELSEWHERE = ("cargo test --workspace", "docker compose ")
 

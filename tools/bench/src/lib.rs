@@ -58,7 +58,7 @@ pub fn run(args: &Bench) -> Outcome {
 fn warn_unoptimised() {
     errln!(
         "warning: this build is unoptimised, so its figures and advice are misleading. \
-         Measure with `cargo run --release -p minikafka-cli -- bench ...`, on brokers of that build."
+         Measure with `cargo run --release -- bench ...`, on brokers of that build."
     );
 }
 

@@ -1,4 +1,4 @@
-//! Checks what Cargo compiles for `cargo run`, for the tests and for a release.
+//! Checks what Cargo compiles for the README's first command, for the tests and for a release.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -39,8 +39,8 @@ fn has_test_util(units: &BTreeSet<Unit>) -> bool {
 }
 
 #[test]
-fn the_tests_compile_no_dependency_of_cargo_run_again() {
-    let first = units("--edges normal,build");
+fn the_tests_compile_no_dependency_of_the_readmes_build_again() {
+    let first = units("--edges normal,build --workspace");
     let tests = units("--edges normal,build,dev --workspace");
 
     let again: Vec<&Unit> =
@@ -49,10 +49,15 @@ fn the_tests_compile_no_dependency_of_cargo_run_again() {
 }
 
 #[test]
-fn the_shipped_binaries_lack_tokios_test_util() {
-    assert!(has_test_util(&units("--edges normal,build")));
+fn an_ordinary_build_has_the_three_binaries_and_no_test_feature() {
+    let ordinary = units("--edges normal,build");
+    assert!(!has_test_util(&ordinary));
+    assert!(has_test_util(&units("--edges normal,build --workspace")), "the check above sees nothing");
+
     let shipped = "-p minikafka-cli -p minikafka-broker -p minikafka-controller";
-    assert!(!has_test_util(&units(&format!("--edges normal,build {shipped}"))));
+    assert_eq!(ordinary, units(&format!("--edges normal,build {shipped}")));
+    let selected = cargo("tree --depth 0 --format {lib}");
+    assert!(selected.contains("minikafka_broker") && selected.contains("minikafka_controller"), "{selected}");
 }
 
 /// The text of a target's modules. The binary of a crate with a library is one file.
