@@ -1,13 +1,12 @@
-"""The images of the Dockerfile, compiled inside Docker: `tests/compose/run --images`."""
+"""The images of the Dockerfile, compiled by BuildKit: `tests/compose/run --images`."""
 
 import os
-import re
 import subprocess
 
 import pytest
 from lab import FILES, ROOT, Compose
 from test_image import docker
-from test_readme import BROKER_3_LEADS, readme_commands
+from test_readme import readme_commands, run_readmes_block
 from test_trust_store import assert_has_public_cas
 
 IMAGE = "minikafka-test/minikafka:source"
@@ -16,15 +15,26 @@ BUILD_SECONDS = 3600
 pytestmark = pytest.mark.timeout(BUILD_SECONDS + 600)
 
 
+@pytest.fixture(autouse=True)
+def buildkit(monkeypatch):
+    monkeypatch.setenv("DOCKER_BUILDKIT", "1")
+
+
 def version(image):
     return docker("run", "--rm", "--entrypoint", "/usr/bin/minikafka", image, "--version").strip()
 
 
 @pytest.mark.parametrize("layout", FILES)
-def test_a_wrong_profile_is_refused_before_compiling(layout):
-    compose = Compose(layout, MINIKAFKA_IMAGE=IMAGE, MINIKAFKA_PROFILE="debug")
+@pytest.mark.parametrize(
+    ("use_buildkit", "its_output"),
+    [("1", "load build definition from Dockerfile"), ("0", "Step 1/")],
+    ids=["BuildKit", "classic"],
+)
+def test_a_wrong_profile_is_refused_before_compiling(layout, use_buildkit, its_output):
+    compose = Compose(layout, MINIKAFKA_IMAGE=IMAGE, MINIKAFKA_PROFILE="debug", DOCKER_BUILDKIT=use_buildkit)
     code, printed = compose.run("docker", "compose", "build")
     assert code != 0
+    assert its_output in printed
     assert "MINIKAFKA_PROFILE is 'debug'; set it to dev" in printed
     assert "Compiling" not in printed
 
@@ -34,11 +44,9 @@ def test_a_wrong_profile_is_refused_before_compiling(layout):
 )
 def test_the_readmes_commands_work_with_either_build(profile, ending, tmp_path):
     compose = Compose("separate", MINIKAFKA_IMAGE=IMAGE, MINIKAFKA_PROFILE=profile)
-    try:
-        printed = "".join(compose(*words, within=BUILD_SECONDS) for words in readme_commands())
-    finally:
-        compose.__exit__()
-    assert re.search(BROKER_3_LEADS, printed), printed[-4000:]
+    printed, log = run_readmes_block(compose, readme_commands(), within=BUILD_SECONDS)
+    assert "load build definition from Dockerfile" in printed, "BuildKit has built it"
+    assert ("this build is unoptimised" in log) == (profile == "dev")
     assert version(IMAGE + profile).endswith(ending)
     assert_has_public_cas(IMAGE + profile, tmp_path)
 

@@ -15,13 +15,25 @@ def readme_commands():
     return [match[1].split() for match in matches if match]
 
 
-def test_the_next_replica_takes_over():
-    compose = Compose("separate")
+def run_readmes_block(compose, commands, within=180):
+    """Returns what the commands have printed, and the log of a broker."""
+    first, *others = commands
     try:
-        # tests/compose/run has built the image.
-        printed = "".join(
-            compose(*(word for word in words if word != "--build")) for words in readme_commands()
-        )
+        printed = compose(*first, within=within)
+        processes = compose("top")
+        log = compose("logs", "kafka1")
+        printed += "".join(compose(*words) for words in others)
     finally:
         compose.__exit__()
-    assert re.search(BROKER_3_LEADS, printed), printed
+
+    nodes = sorted(re.findall(r"/usr/bin/(minikafka.*?) --config", processes))
+    assert nodes == ["minikafka-broker"] * 3 + ["minikafka-controller"] * 3, processes
+    assert re.search(BROKER_3_LEADS, printed), printed[-4000:]
+    return printed, log
+
+
+def test_each_role_runs_its_binary_and_the_next_replica_takes_over():
+    # tests/compose/run has built the image.
+    commands = [[word for word in words if word != "--build"] for words in readme_commands()]
+    printed, _ = run_readmes_block(Compose("separate"), commands)
+    assert "Created topic orders." in printed

@@ -52,6 +52,14 @@ def slim(directory: Path, binary: Path = BINARY, tags: tuple[str, ...] = TAGS) -
     return archive(root, [f"{REPOSITORY}:{tag}" for tag in tags], ["/usr/bin/minikafka"])
 
 
+def with_role_binaries(directory: Path, tag: str) -> Path:
+    """The files that the full image adds to Debian, which include the binary of each role."""
+    root = directory / "full"
+    subprocess.run([ROOT / "packaging/docker/pack", BINARY, directory / "slim", root], check=True)
+    copy_libraries(BINARY, root)
+    return archive(root, [f"{REPOSITORY}:{tag}"], [])
+
+
 def with_shell(directory: Path) -> Path:
     """Takes the place of the full image, with programs that every Debian has."""
     root = directory / "shell"

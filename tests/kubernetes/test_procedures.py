@@ -10,7 +10,7 @@ import confluent_kafka
 import images
 import pytest
 from charts import CHART, previous_chart
-from cluster import BINARY
+from cluster import BINARY, processes_with
 from confluent_kafka.admin import AdminClient
 from helm_release import (
     DOMAIN,
@@ -152,6 +152,28 @@ def test_separate_controllers_roll_out_with_tls_and_sasl(monkeypatch):
         """)
         roll_out_while_a_pod_is_down("kafka-controller", advance)
         assert failed_hooks() == []
+
+
+def node_commands():
+    """How the entry point of each pod has started its node."""
+    lines = (
+        Path(f"/proc/{pid}/cmdline").read_text() for pid in processes_with("cmdline", "\0--mounted=/etc/mini")
+    )
+    return sorted(line.split("\0--config\0")[0].replace("\0", " ") for line in lines)
+
+
+def test_the_full_image_runs_the_binary_of_each_role_and_the_slim_one_its_own(tmp_path):
+    import_image(images.with_role_binaries(tmp_path, "roles"))
+    install(f"{ONE_NODE},layout=separate")
+    assert node_commands() == ["/usr/bin/minikafka broker", "/usr/bin/minikafka controller"]
+    minikafka("topic create orders")
+
+    before = containers()
+    shell(f"{UPGRADE} --set image.tag=roles --wait")
+    await_replaced(before)
+    minikafka("wait healthy")
+    assert node_commands() == ["/usr/bin/minikafka-broker", "/usr/bin/minikafka-controller"]
+    assert minikafka("topic list").split() == ["orders"]
 
 
 def test_an_upgrade_cannot_change_what_is_fixed():
