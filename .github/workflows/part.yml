@@ -47,10 +47,11 @@ jobs:
       - run: rustup component add clippy rustfmt
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv zstd
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # A cache is never replaced while its key stays, so only a job that has passed saves one. The action cannot see
+      # the settings with which .ci/run compiles, because that script applies them later.
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ inputs.part }}
-          cache-on-failure: true
+          key: ${{ inputs.part }}-${{ hashFiles('.cargo/contributor.toml', '.ci/run') }}
       - if: inputs.part == 'upgrades' || inputs.part == 'kubernetes'
         uses: actions/cache@v5
         with:

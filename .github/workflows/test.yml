@@ -87,7 +87,7 @@ jobs:
       - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
-      - run: cargo build --locked
+      - run: cargo build --locked --workspace
       - run: python3 tests/platforms/first_failure.py target/debug/minikafka
       - run: cargo test --locked --workspace
 
@@ -101,7 +101,7 @@ jobs:
       - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
-      - run: cargo build --locked
+      - run: cargo build --locked --workspace
       - run: python3 tests/platforms/first_failure.py target/debug/minikafka
 
   compose-on-arm64:
