@@ -1,40 +1,21 @@
-# Three controllers and three brokers, one per container.
+# Three brokers, three controllers and a web UI, each in its own container.
 #
-#   docker compose up --build -d        (docker-compose 1.29 works as well)
-#   docker compose ps                   healthy = registered, unfenced, log recovered
-#   docker compose down                 the data stays in named volumes; `down -v` removes it
+#   docker compose up --build -d --wait    starts them; `docker compose logs lab` prints the UI's address
+#   docker compose kill kafka2             crashes a broker; `docker compose start kafka2` brings it back
+#   docker compose down -v                 removes the containers and their data
 #
-# Web UI: http://127.0.0.1:9442. Its buttons need the address with the key, which `logs lab` prints.
-# A node that the UI stopped leaves its container running: start it there, or with `restart kafka1`.
-#
-# To simulate failures, use `stop kafka1` (a controlled shutdown), `kill kafka1` (a crash) or `pause kafka1`
-# (a hang with open connections). Undo them with `start` or `unpause`.
-#
-# From the host: 127.0.0.1:9092, 127.0.0.1:9094, 127.0.0.1:9096.
-# From containers: kafka1:19092, kafka2:19092, kafka3:19092.
-#
-# Variables, all optional:
-#   MINIKAFKA_BIND           address the ports are published on (127.0.0.1: this machine only)
-#   MINIKAFKA_HOST           advertised address (127.0.0.1); set both for clients on other machines
-#   KAFKA1_PORT ..3_PORT     the published ports (9092, 9094, 9096)
-#   MINIKAFKA_PREFIX         prefix of the container names. A second cluster needs its own prefix, ports and
-#                            project (COMPOSE_PROJECT_NAME or -p), or it replaces the first
-#   MINIKAFKA_SESSION_MS, MINIKAFKA_HEARTBEAT_MS, MINIKAFKA_LAG_MS, MINIKAFKA_REBALANCE_SECONDS    timers
-#   MINIKAFKA_QUORUM_FETCH_MS, MINIKAFKA_QUORUM_ELECTION_MS                                        timers of the controllers
-#   MINIKAFKA_FAULTS         false disables /v1/faults on each node's loopback, and the UI's disk and link faults
-#   MINIKAFKA_UI_PORT        the port of the web UI (9442), which is always published on 127.0.0.1
-#   MINIKAFKA_PROFILE        dev builds an unoptimised image, minikafka:latestdev: sooner done, slower to run
-#   MINIKAFKA_IMAGE, MINIKAFKA_DOCKERFILE, RUST_IMAGE, BASE_IMAGE    image name and build inputs
+# Clients connect to 127.0.0.1:9092, or from another container to kafka1:19092.
+# Every variable below is optional. docs/using/containers.md describes them.
 
 x-container: &container
-  # The suffix keeps an unoptimised image from replacing the optimised one. Compose 1.29 cannot nest variables.
+  # minikafka:latest, or minikafka:latestdev for the unoptimised build of MINIKAFKA_PROFILE=dev.
   image: ${MINIKAFKA_IMAGE:-minikafka:latest}${MINIKAFKA_PROFILE:-}
   # A killed node stays down, so that the failure can be observed.
   restart: "no"
   # A controlled shutdown moves leadership first, which can take longer than the default 10 s.
   stop_grace_period: 40s
   healthcheck:
-    # `docker inspect` shows why a node is not ready.
+    # If a node stays unhealthy, `docker inspect kafka1` shows what it is waiting for.
     test: ["CMD", "/usr/bin/minikafka", "health"]
     interval: 5s
     timeout: 5s
@@ -44,7 +25,7 @@ x-container: &container
     driver: json-file
     options: {max-size: 20m, max-file: "3"}
 
-# controller1 builds or pulls the image for all other services.
+# All services use the image that controller1 builds, so the others must not try to download it.
 x-node: &node
   <<: *container
   pull_policy: never
@@ -57,15 +38,14 @@ x-cluster: &cluster
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE: ${MINIKAFKA_FAULTS:-true}
-  # The entry point connects to the lab service, and stops or starts its node on request.
-  # The name is reserved and absolute, so it resolves to nothing while that service is down.
+  # Where each node finds the lab service, which can then stop and start it. A name under .invalid
+  # cannot belong to another machine, even while that service is down.
   MINIKAFKA_LAB: lab.minikafka.invalid.:19442
-  # Controllers need this too: the first one stores it as the cluster default, which overrides a broker's
-  # static value.
+  # A write with acks=all needs two replicas in sync. The controllers store this as the cluster's default.
   KAFKA_MIN_INSYNC_REPLICAS: 2
-  # Controllers need this too, because they place the replicas.
+  # Each partition of a new topic has three replicas.
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-  # Kafka's defaults. The exercises shorten them with --fast (docs/guide/lesson.en.md).
+  # How soon failures are noticed. These are Kafka's defaults.
   KAFKA_BROKER_SESSION_TIMEOUT_MS: ${MINIKAFKA_SESSION_MS:-9000}
   KAFKA_BROKER_HEARTBEAT_INTERVAL_MS: ${MINIKAFKA_HEARTBEAT_MS:-2000}
   KAFKA_CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: ${MINIKAFKA_QUORUM_FETCH_MS:-2000}
@@ -78,6 +58,7 @@ x-cluster: &cluster
 # Settings of all brokers.
 x-broker: &broker
   <<: *cluster
+  # With this role, the container runs minikafka-broker.
   KAFKA_PROCESS_ROLES: broker
   KAFKA_INTER_BROKER_LISTENER_NAME: INSIDE
   # Wait a day for a controller quorum instead of exiting after a minute.
@@ -88,8 +69,6 @@ services:
     <<: *container
     container_name: ${MINIKAFKA_PREFIX:-}controller1
     hostname: controller1
-    # Only this service builds the image, or without --build pulls MINIKAFKA_IMAGE.
-    # It has the default pull_policy, for which Podman and Compose 1.29 have no name in common.
     build:
       context: .
       dockerfile: ${MINIKAFKA_DOCKERFILE:-Dockerfile}
@@ -100,6 +79,7 @@ services:
         MINIKAFKA_PROFILE: ${MINIKAFKA_PROFILE:-}
     environment:
       <<: *cluster
+      # With this role, the container runs minikafka-controller.
       KAFKA_PROCESS_ROLES: controller
       KAFKA_NODE_ID: 101
       # CONTROLLER: Raft, heartbeats and metadata over gRPC. Not published: clients do not use it.
@@ -136,8 +116,8 @@ services:
       <<: *broker
       KAFKA_NODE_ID: 1
       # INSIDE: replication and clients in containers.
-      # HOST: clients on the host, with the same port inside and outside. It advertises an IP address because
-      # localhost may resolve to ::1, where the port is not published.
+      # HOST: clients on your machine. It advertises 127.0.0.1, because the port is not published on IPv6,
+      # which some clients would try for `localhost`.
       KAFKA_LISTENERS: INSIDE://:19092,HOST://:${KAFKA1_PORT:-9092}
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka1:19092,HOST://${MINIKAFKA_HOST:-127.0.0.1}:${KAFKA1_PORT:-9092}
     ports: ["${MINIKAFKA_BIND:-127.0.0.1}:${KAFKA1_PORT:-9092}:${KAFKA1_PORT:-9092}"]
@@ -179,7 +159,7 @@ services:
     command: ["ui", "--lab", "--listen", ":${MINIKAFKA_UI_PORT:-9442}", "--agents", ":19442"]
     environment:
       MINIKAFKA_UI_FILE: /tmp/ui-address
-      # Read by the health check.
+      # Points the health check at the web UI, because this container runs no node.
       KAFKA_MINIKAFKA_HTTP_LISTEN: 127.0.0.1:${MINIKAFKA_UI_PORT:-9442}
     ports: ["127.0.0.1:${MINIKAFKA_UI_PORT:-9442}:${MINIKAFKA_UI_PORT:-9442}"]
 
