@@ -1,7 +1,7 @@
 //! Refuses a configuration that expects the formatting of its directories to found a dynamic quorum (KIP-853).
 //!
 //! Here the first voters come from `controller.quorum.voters`. Without that key, each controller would wait to join
-//! the others, and the cluster would never form. Apache's image does not pass such flags on either, and exits.
+//! the others, or found a quorum of its own. Apache's image does not pass such flags on either, and exits.
 
 use std::path::Path;
 
@@ -22,16 +22,20 @@ enum FirstVoters {
     OnlyThisNode,
     /// `--initial-controllers`, with entries `ID@HOST:PORT:DIRECTORY_ID`.
     Listed(String),
+    /// `--no-initial-controllers`.
+    Others,
 }
 
-/// Fails if this controller is meant to found a quorum, but has no voters. `format_flags` are the flags about the
-/// quorum that the image's `kafka-storage format` has received.
-pub(super) fn require_voters(
+/// Returns whether this controller is meant to join a quorum that others found, so that it must not be taken for
+/// the only one. `format_flags` are the flags about the quorum that the image's `kafka-storage format` has received.
+///
+/// Fails if it is meant to found a quorum that would not form.
+pub(super) fn is_joining(
     sources: &mut Sources,
     role: Role,
     id: &str,
     format_flags: &str,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let requests = [
         (FORMAT_VARIABLE, sources.variable(FORMAT_VARIABLE).and_then(|flags| first_voters(&flags))),
         (BITNAMI_VARIABLE, sources.take(BITNAMI_VARIABLE).map(FirstVoters::Listed)),
@@ -39,23 +43,35 @@ pub(super) fn require_voters(
     ];
     let Some((origin, wanted)) = requests.into_iter().find_map(|(origin, wanted)| Some((origin, wanted?)))
     else {
-        return Ok(());
+        return Ok(false);
     };
     if !role.is_controller() || sources.key(VOTERS).is_some() || has_metadata(sources) {
-        return Ok(());
+        return Ok(false);
     }
 
+    // With at most one bootstrap server, a controller becomes the only voter by itself.
+    let can_found_alone = sources.key(SERVERS).is_none_or(|servers| !servers.contains(','));
     let voters = match wanted {
+        FirstVoters::Others => return Ok(true),
+        FirstVoters::OnlyThisNode if can_found_alone => return Ok(false),
         FirstVoters::OnlyThisNode => format!("{id}@HOST:PORT, with this controller's address"),
         FirstVoters::Listed(entries) => {
-            entries.split(',').map(without_directory_id).collect::<Vec<_>>().join(",")
+            let voters = Vec::from_iter(entries.split(',').map(without_directory_id));
+            let is_listed = voters.iter().any(|voter| voter.starts_with(&format!("{id}@")));
+            if !is_listed {
+                return Ok(true);
+            }
+            if voters.len() == 1 && can_found_alone {
+                return Ok(false);
+            }
+            voters.join(",")
         }
     };
     Err(format!(
-        "{origin} cannot choose the first controllers here, and with only {SERVERS} no quorum would form. Set this \
-         on every node:\n\n      {VOTERS_VARIABLE}: {}\n\nOnce the cluster runs, you can add and remove controllers: \
-         see \"Adding a controller\" in docs/operating/resize.md. If this node is to join a running cluster, take \
-         the first controllers out of {origin} instead.",
+        "{origin} cannot choose the first controllers here, so the quorum would not form. Set this on every \
+         node:\n\n      {VOTERS_VARIABLE}: {}\n\nOnce the cluster runs, you can add and remove controllers: see \
+         \"Adding a controller\" in docs/operating/resize.md. If this node is to join a running cluster, take the first \
+         controllers out of {origin} instead.",
         printable(&voters)
     ))
 }
@@ -66,8 +82,11 @@ fn first_voters(flags: &str) -> Option<FirstVoters> {
     while let Some(word) = words.next() {
         match word {
             "--standalone" | "-s" => return Some(FirstVoters::OnlyThisNode),
+            "--no-initial-controllers" | "-N" => return Some(FirstVoters::Others),
             "--initial-controllers" | "-I" => {
-                return Some(FirstVoters::Listed(words.next().unwrap_or("ID@HOST:PORT,...").to_owned()));
+                // A long list may be broken into lines.
+                let entries = words.take_while(|word| !word.starts_with('-')).collect();
+                return Some(FirstVoters::Listed(entries));
             }
             _ => {}
         }

@@ -103,8 +103,9 @@ pub(crate) fn complete(
     }
     listeners::complete(&mut sources, role, &id, host);
     listeners::add_requested_inter_broker_listener(&mut sources, host);
-    add_only_controller(&mut sources, role, &id, host);
-    dynamic_quorum::require_voters(&mut sources, role, &id, &quorum_flags)?;
+    if !dynamic_quorum::is_joining(&mut sources, role, &id, &quorum_flags)? {
+        add_only_controller(&mut sources, role, &id, host);
+    }
     secret_files::apply(&mut sources)?;
     let client_properties = bitnami::secure(&mut sources)?;
     listeners::isolate_single_node(&mut sources, role, &id);

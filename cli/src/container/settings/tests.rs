@@ -142,23 +142,22 @@ fn the_only_bootstrap_server_is_the_only_controller() {
 #[test]
 fn a_dynamic_quorum_is_refused_with_the_voters_to_set() {
     const FORMAT: &str = "STORAGE_FORMAT_ARGS";
+    const SERVERS: &str = "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS";
     const LISTED: &str = "1@a:9093:JEXY6aqzQY-32P5TStzaFg,2@[::1]:9093:MvDxzVmcRsaTz33bUuRU6A";
     const ADVICE: &str = "KAFKA_CONTROLLER_QUORUM_VOTERS: 1@a:9093,2@[::1]:9093\n";
     let root = tempfile::tempdir().expect("a directory");
     let data = root.path().join("data");
     let attempt = |variables: &[(&str, &str)]| {
-        let common = [
-            ("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "a:9093,[::1]:9093"),
-            ("KAFKA_LOG_DIRS", data.to_str().expect("text")),
-        ];
+        let common = [(SERVERS, "a:9093,[::1]:9093"), ("KAFKA_LOG_DIRS", data.to_str().expect("text"))];
         let env = common.iter().chain(variables).map(|(name, value)| (name.to_string(), value.to_string()));
-        complete(&env.collect(), None, "box", root.path()).map(drop)
+        complete(&env.collect(), None, "box", root.path()).map(|it| line(&it, VOTERS).map(str::to_owned))
     };
     let flags = format!("--initial-controllers {LISTED}");
 
     for (variable, value, advice) in [
         (FORMAT, flags.as_str(), ADVICE),
         (FORMAT, &format!("--ignore-formatted -I='{LISTED}'"), ADVICE),
+        (FORMAT, &flags.replace(',', ",\n "), ADVICE),
         (FORMAT, "--standalone", "KAFKA_CONTROLLER_QUORUM_VOTERS: 1@HOST:PORT"),
         ("KAFKA_INITIAL_CONTROLLERS", LISTED, ADVICE),
     ] {
@@ -166,10 +165,19 @@ fn a_dynamic_quorum_is_refused_with_the_voters_to_set() {
         assert!(refusal.starts_with(variable) && refusal.contains(advice), "{refusal}");
     }
 
-    // A joining controller, a broker, and a node that has followed the advice.
-    assert_eq!(attempt(&[(FORMAT, "--no-initial-controllers")]), Ok(()));
-    assert_eq!(attempt(&[(FORMAT, &flags), ("KAFKA_PROCESS_ROLES", "broker")]), Ok(()));
-    assert_eq!(attempt(&[(FORMAT, &flags), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093")]), Ok(()));
+    // With one bootstrap server or none, each node would have founded a quorum of its own.
+    for servers in ["a:9093", ""] {
+        assert!(attempt(&[(FORMAT, &flags), (SERVERS, servers)]).expect_err(servers).contains(ADVICE));
+    }
+    for sole in ["--standalone", "-I 1@a:9093:JEXY6aqzQY-32P5TStzaFg"] {
+        assert_eq!(attempt(&[(FORMAT, sole), (SERVERS, "a:9093")]), Ok(Some("1@a:9093".to_owned())));
+    }
+
+    // Joining controllers, a broker, and a node that has followed the advice.
+    assert_eq!(attempt(&[(FORMAT, "--no-initial-controllers"), (SERVERS, "a:9093")]), Ok(None));
+    assert_eq!(attempt(&[(FORMAT, &flags), (SERVERS, "a:9093"), ("KAFKA_NODE_ID", "3")]), Ok(None));
+    assert_eq!(attempt(&[(FORMAT, &flags), ("KAFKA_PROCESS_ROLES", "broker")]), Ok(None));
+    assert_eq!(attempt(&[(FORMAT, &flags), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093")]), Ok(None));
 
     let format = root.path().join("etc/kafka");
     std::fs::create_dir_all(&format).expect("a directory");
@@ -182,7 +190,7 @@ fn a_dynamic_quorum_is_refused_with_the_voters_to_set() {
     std::fs::write(&segment, "").expect("written");
     assert!(attempt(&[]).is_err());
     std::fs::write(&segment, "records").expect("written");
-    assert_eq!(attempt(&[]), Ok(()));
+    assert_eq!(attempt(&[]), Ok(None));
 }
 
 #[test]
