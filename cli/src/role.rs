@@ -1,31 +1,32 @@
 //! Runs a broker, a controller or a combined node in the foreground.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use minikafka_command::{Failure, Outcome};
 use minikafka_model::config::{Resolved, Roles};
-use minikafka_node::{NodeArguments, OnWrongRole, StartupError, start_process};
+use minikafka_node::{NodeArguments, NodeError, OnWrongRole, run_node};
 
 use crate::args::Role;
 
 /// `minikafka broker`.
 pub(crate) fn broker(args: &Role) -> Outcome {
-    let config = start(args, Roles { broker: true, controller: false })?;
-    minikafka_broker::run(Arc::new(config)).map_err(Failure::error)
+    run(args, Roles { broker: true, controller: false }, |config| minikafka_broker::run(Arc::new(config)))
 }
 
 /// `minikafka controller`.
 pub(crate) fn controller(args: &Role) -> Outcome {
-    let config = start(args, Roles { broker: false, controller: true })?;
-    minikafka_controller::run(config).map_err(|error| Failure::error(format_args!("{error:#}")))
+    run(args, Roles { broker: false, controller: true }, minikafka_controller::run)
 }
 
 /// `minikafka node`.
 pub(crate) fn node(args: &Role) -> Outcome {
-    crate::combined::run(start(args, Roles { broker: true, controller: true })?)
+    run(args, Roles { broker: true, controller: true }, |config| {
+        crate::combined::run(config).map_err(|failure| failure.message().to_owned())
+    })
 }
 
-fn start(args: &Role, roles: Roles) -> Outcome<Resolved> {
+fn run<E: Display>(args: &Role, roles: Roles, node: impl FnOnce(Resolved) -> Result<(), E>) -> Outcome {
     // The command's hook would exit before the node's could say what to do.
     drop(std::panic::take_hook());
 
@@ -35,8 +36,8 @@ fn start(args: &Role, roles: Roles) -> Outcome<Resolved> {
         supervisor: args.supervisor,
         mounted: args.mounted.clone(),
     };
-    start_process(&arguments, roles, OnWrongRole::Refuse).map_err(|error| match error {
-        StartupError::Config(_) => Failure::usage(error),
-        StartupError::Supervisor(_) => Failure::error(error),
+    run_node(&arguments, roles, OnWrongRole::Refuse, node).map_err(|error| match error {
+        NodeError::Config(_) => Failure::usage(error),
+        NodeError::Supervisor(_) | NodeError::Failed(_) => Failure::error(error),
     })
 }

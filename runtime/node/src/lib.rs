@@ -83,7 +83,7 @@ pub use security::{
     warn_if_exposed,
 };
 pub use shutdown::Shutdown;
-pub use startup::{DERIVED_HEADING, NodeArguments, OnWrongRole, StartupError, start_process};
+pub use startup::{DERIVED_HEADING, NodeArguments, NodeError, OnWrongRole, run_node};
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use transport::{OtherHost, Transport};

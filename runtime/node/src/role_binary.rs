@@ -9,15 +9,22 @@ use std::process::ExitCode;
 use minikafka_model::config::{Resolved, Roles};
 use minikafka_model::text::printable;
 
-use crate::log_output::flush_log;
 use crate::platform::raise_malloc_thresholds;
-use crate::startup::{NodeArguments, OnWrongRole, StartupError, start_process};
+use crate::startup::{NodeArguments, NodeError, OnWrongRole, run_node};
 use crate::version::print_version_or_help;
 
 /// The exit code of a node that cannot start or continue.
 const EXIT_FAILURE: u8 = 1;
 /// The exit code for invalid arguments or an invalid configuration.
 const EXIT_USAGE: u8 = 2;
+
+/// What `--help` prints below the usage.
+const HELP: &str = "\
+Runs one node in the foreground, until SIGTERM or Ctrl-C. \"By hand\" in docs/operating/deploy.md has an example.
+
+  --config FILE  Server configuration file (.properties). KAFKA_* variables override it
+  -X KEY=VALUE   Set a config, overriding the file and the environment
+  --version      Print the version";
 
 /// A binary that runs one role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +65,7 @@ impl RoleBinary {
         run: impl FnOnce(Resolved) -> Result<(), E>,
     ) -> ExitCode {
         raise_malloc_thresholds();
-        if print_version_or_help(self.name(), commit, self.usage()) {
+        if print_version_or_help(self.name(), commit, &format!("{}\n\n{HELP}", self.usage())) {
             return ExitCode::SUCCESS;
         }
         let arguments = match self.parse(std::env::args_os().skip(1)) {
@@ -73,17 +80,10 @@ impl RoleBinary {
             // Scripts may rely on the code that this binary has always had.
             (None, RoleBinary::Broker) => (OnWrongRole::Warn, EXIT_FAILURE),
         };
-        let config = match start_process(&arguments, self.roles(), on_wrong_role) {
-            Ok(config) => config,
-            Err(error @ StartupError::Config(_)) => return fail(bad_config_code, error),
-            Err(error @ StartupError::Supervisor(_)) => return fail(EXIT_FAILURE, error),
-        };
-
-        let outcome = run(config);
-        flush_log();
-        match outcome {
+        match run_node(&arguments, self.roles(), on_wrong_role, run) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => fail(EXIT_FAILURE, error),
+            Err(error @ NodeError::Config(_)) => fail(bad_config_code, error),
+            Err(error @ (NodeError::Supervisor(_) | NodeError::Failed(_))) => fail(EXIT_FAILURE, error),
         }
     }
 
@@ -142,7 +142,7 @@ fn parse_setting(text: &OsStr) -> Result<(String, String), ArgumentError> {
 
 fn fail(code: u8, error: impl Display) -> ExitCode {
     // If standard error is closed, the exit code still reports the failure.
-    let _ = writeln!(io::stderr(), "error: {error:#}");
+    let _ = writeln!(io::stderr(), "error: {error}");
     ExitCode::from(code)
 }
 

@@ -1,8 +1,9 @@
-//! What every node's process does before its broker or controller starts.
+//! What every node's process does before its broker or controller starts, and after it has failed.
 //!
-//! `minikafka-broker`, `minikafka-controller` and `minikafka broker|controller|node` all run [`start_process`], so
+//! `minikafka-broker`, `minikafka-controller` and `minikafka broker|controller|node` all call [`run_node`], so
 //! they load the same settings and log the same lines.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ use minikafka_model::config::{Resolved, Roles, keys};
 use crate::load_config::{
     ConfigProblems, LoadedConfig, environment, load_config, load_config_texts, read_config_file,
 };
-use crate::log_output::rotate_log;
+use crate::log_output::{flush_log, rotate_log};
 use crate::log_rotation::ROTATED_LOG_VARIABLE;
 use crate::panics::exit_on_panic;
 use crate::platform::{end_with_parent, start_malloc_trimmer};
@@ -45,47 +46,76 @@ pub enum OnWrongRole {
     Warn,
 }
 
-/// Why a node's process cannot start.
+/// Why a node cannot start or continue.
 #[derive(Debug, thiserror::Error)]
-pub enum StartupError {
+pub enum NodeError {
     #[error(transparent)]
     Supervisor(io::Error),
     /// Each further problem is indented to follow `error: `.
     #[error("{}", .0.0.join("\n       "))]
     Config(ConfigProblems),
+    /// The error of the broker or controller.
+    #[error("{0}")]
+    Failed(String),
 }
 
-/// Ties the process to its supervisor, loads the configuration, and starts the log with it. `roles` are those that
-/// the caller is about to run.
+/// Starts the process, and calls `run` with its configuration. `roles` are those that `run` has.
 ///
 /// # Errors
-/// The supervisor has already exited, or the configuration is invalid.
-pub fn start_process(
+/// The supervisor has already exited, the configuration is invalid, or `run` fails. The caller prints the error.
+pub fn run_node<E: Display>(
     arguments: &NodeArguments,
     roles: Roles,
     on_wrong_role: OnWrongRole,
-) -> Result<Resolved, StartupError> {
+    run: impl FnOnce(Resolved) -> Result<(), E>,
+) -> Result<(), NodeError> {
+    let config = start_process(arguments, roles, on_wrong_role)?;
+    let format = log_format(&config);
+
+    let outcome = run(config).map_err(|error| NodeError::Failed(format!("{error:#}")));
+    // A collector of JSON lines would miss the text that the caller prints.
+    if let (Err(error), LogFormat::Json) = (&outcome, format) {
+        tracing::error!("{error}");
+    }
+    flush_log();
+    outcome
+}
+
+/// Ties the process to its supervisor, loads the configuration, and starts the log with it.
+fn start_process(
+    arguments: &NodeArguments,
+    roles: Roles,
+    on_wrong_role: OnWrongRole,
+) -> Result<Resolved, NodeError> {
     start_malloc_trimmer();
     exit_on_panic();
     if let Some(supervisor) = arguments.supervisor {
-        end_with_parent(supervisor).map_err(StartupError::Supervisor)?;
+        end_with_parent(supervisor).map_err(NodeError::Supervisor)?;
     }
     if let Some(path) = std::env::var_os(ROTATED_LOG_VARIABLE) {
         rotate_log(path.into());
     }
 
-    let LoadedConfig { resolved: config, notes } = load(arguments).map_err(StartupError::Config)?;
-    let wrong_role = (config.roles() != roles).then(|| describe_wrong_role(arguments, &config));
-    if let (Some(problem), OnWrongRole::Refuse) = (&wrong_role, on_wrong_role) {
-        return Err(StartupError::Config(ConfigProblems(vec![problem.clone()])));
+    let LoadedConfig { resolved: config, notes } = load(arguments).map_err(NodeError::Config)?;
+    let has_wrong_role = config.roles() != roles;
+    let given_roles = config.text(keys::PROCESS_ROLES.name()).unwrap_or_default();
+    let right_command = subcommand_for(config.roles());
+    if has_wrong_role && on_wrong_role == OnWrongRole::Refuse {
+        let file = arguments.config.as_ref().map(|path| format!("{}: ", path.display())).unwrap_or_default();
+        let problem = format!("{file}process.roles={given_roles} is run by `minikafka {right_command}`");
+        return Err(NodeError::Config(ConfigProblems(vec![problem])));
     }
 
     protect_files(&config);
     start_log(&config);
     notes.iter().for_each(|note| tracing::warn!("{note}"));
     risks(&config).iter().for_each(|risk| tracing::warn!("{risk}"));
-    if let Some(problem) = wrong_role {
-        tracing::warn!("{problem}; this program runs only a {}", subcommand_for(roles));
+    if has_wrong_role {
+        let own = subcommand_for(roles);
+        tracing::warn!(
+            "process.roles is {given_roles}, but this program runs only a {own}; set process.roles={own}, or run \
+             `minikafka {right_command}` instead"
+        );
     }
     Ok(config)
 }
@@ -111,12 +141,6 @@ fn load_from_entry_point(
     load_config_texts(&[(file_name, file), ("container --print", &derived)], environment(), overrides)
 }
 
-fn describe_wrong_role(arguments: &NodeArguments, config: &Resolved) -> String {
-    let file = arguments.config.as_ref().map(|path| format!("{}: ", path.display())).unwrap_or_default();
-    let roles = config.text(keys::PROCESS_ROLES.name()).unwrap_or_default();
-    format!("{file}process.roles={roles} is run by `minikafka {}`", subcommand_for(config.roles()))
-}
-
 const fn subcommand_for(roles: Roles) -> &'static str {
     match (roles.broker, roles.controller) {
         (true, true) => "node",
@@ -125,13 +149,15 @@ const fn subcommand_for(roles: Roles) -> &'static str {
     }
 }
 
-fn start_log(config: &Resolved) {
-    let format = match config.get(keys::MINIKAFKA_LOG_FORMAT) {
+fn log_format(config: &Resolved) -> LogFormat {
+    match config.get(keys::MINIKAFKA_LOG_FORMAT) {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,
-    };
-    init_telemetry("info", format);
+    }
+}
 
+fn start_log(config: &Resolved) {
+    init_telemetry("info", log_format(config));
     tracing::info!("minikafka {} starting, pid {}", env!("CARGO_PKG_VERSION"), std::process::id());
     if IS_UNOPTIMISED {
         tracing::info!("this build is unoptimised and several times slower, so do not benchmark it");

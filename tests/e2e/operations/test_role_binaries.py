@@ -1,6 +1,7 @@
 """`minikafka-broker` and `minikafka-controller`: by hand, beside the subcommands, and under the entry point."""
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -102,7 +103,26 @@ def test_the_manuals_commands_start_a_controller_and_a_broker(request, tmp_path)
     result = run_in(tmp_path, "\n".join(script))
     assert result.returncode == 0, result.stdout
     assert shows("".join(shown for _, shown in steps), result.stdout), result.stdout
-    assert (tmp_path / "broker-data/.kafka_cleanshutdown").exists()
+    assert (tmp_path / "1/.kafka_cleanshutdown").exists()
+
+
+def test_a_bare_name_is_a_directory_below_the_working_one(nodes, monkeypatch):
+    monkeypatch.chdir(nodes.directory)
+    for role, node_id in (("controller", 100), ("broker", 1)):
+        nodes.start(role, binary_of(role), "--config", nodes.file(role, node_id, f"log.dirs={role}"))
+    nodes.await_log("broker", "Kafka Server started")
+    assert (nodes.directory / "broker/meta.properties").exists()
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_a_json_log_ends_with_the_fatal_error(nodes, role):
+    (nodes.directory / "a-file").touch()
+    settings = ["minikafka.log.format=json", f"log.dirs={nodes.directory}/a-file/x"]
+    file = nodes.file(role, 100 if role == "controller" else 1, *settings)
+    for program in ([binary_of(role)], [BINARY, role]):
+        result = run_program(*program, "--config", file, code=1)
+        last = json.loads(result.stdout.splitlines()[-1])
+        assert (last["level"], f"error: {last['message']}\n") == ("ERROR", result.stderr)
 
 
 def opening_lines(log):
