@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, Producer
 from runner import minikafka
 
 FEATURE = "minikafka.version"
-HIGHEST = 2
+HIGHEST = 3
 
 
 def level(c):

@@ -235,9 +235,11 @@ impl Draft<'_> {
 
             let mut after = PartitionState::clone(&before);
             after.partition_epoch = cleared.partition_epoch.next();
-            if self.min_isr(at) == 1 {
-                // The next leader commits alone, so nobody else may stay eligible.
-                after.elr.truncate(1);
+            if self.min_isr(at) == 1 && !self.image.whole_elr_enabled() {
+                // The next leader commits alone, and the controller that elects it may not know to clear the ELR.
+                // The last leader is the likeliest to return.
+                let last_leader = after.last_known_elr.filter(|id| after.elr.contains(id));
+                after.elr = Vec::from_iter(last_leader.or(after.elr.first().copied()));
             }
             self.put(Record::PartitionChange(PartitionChange::between(at, cleared, &after)));
         }

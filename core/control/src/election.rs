@@ -126,7 +126,10 @@ pub fn change_partition(
     // A leader from outside the ISR becomes its only member.
     match found {
         Some((leader, Elected::FromElr)) => {
-            elr.retain(|id| *id != leader);
+            // With a minimum of one it commits alone, so the other members fall behind.
+            let commits_alone = rules.min_isr.min(after.replicas.len()) <= 1;
+            seeded_bug!(rules.faults, ElrOutlivesSoleLeader => let commits_alone = false);
+            elr.retain(|id| *id != leader && !commits_alone);
             isr = vec![leader];
         }
         Some((leader, Elected::LastKnownLeader | Elected::Unclean)) => {

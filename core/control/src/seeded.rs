@@ -39,6 +39,8 @@ pub enum SeededBug {
     ElrNeverCleared,
     /// The ELR counts although the ISR has members.
     ElrBeforeIsr,
+    /// The ELR keeps its other members although the one that is elected commits alone.
+    ElrOutlivesSoleLeader,
     /// A resignation may end in an unclean election.
     UncleanResignation,
 }

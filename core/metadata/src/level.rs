@@ -17,8 +17,11 @@ pub const DYNAMIC_VOTERS_LEVEL: u16 = 1;
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// From this level on, the metadata has the id of its founding and the former directories of brokers.
 pub const IDENTITY_LEVEL: u16 = 2;
+/// From this level on, a leaderless partition keeps its whole ELR when its minimum ISR is lowered to one. An earlier
+/// controller would leave the other members eligible after it has elected one, who then commits alone.
+const WHOLE_ELR_LEVEL: u16 = 3;
 /// The highest level that this release supports. It supports all lower ones too.
-pub const MAX_LEVEL: u16 = IDENTITY_LEVEL;
+pub const MAX_LEVEL: u16 = WHOLE_ELR_LEVEL;
 
 impl Image {
     /// The finalized level of `minikafka.version`. It never falls.
@@ -39,6 +42,11 @@ impl Image {
     /// Whether the founding and the former directories of brokers may be written.
     pub fn identity_enabled(&self) -> bool {
         self.level() >= IDENTITY_LEVEL
+    }
+
+    /// Whether the ELR may have several members while the minimum ISR is one.
+    pub fn whole_elr_enabled(&self) -> bool {
+        self.level() >= WHOLE_ELR_LEVEL
     }
 
     /// Whether voter sets may have endpoints, and may change.

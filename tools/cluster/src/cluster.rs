@@ -172,7 +172,7 @@ impl Cluster {
         (!self.credentials.node.is_empty()).then(|| self.data_dir().join(SECURITY))
     }
 
-    /// Records that the cluster takes the highest feature level. Returns whether it had none before.
+    /// Records that the cluster takes the highest feature level. Returns whether it had a lower one before.
     pub fn mark_finalized(&self) -> Result<bool, Error> {
         self.data.mark_finalized()
     }

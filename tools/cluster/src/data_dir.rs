@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, LOCK_FILE};
 use rustix::fs::FlockOperation;
@@ -39,6 +40,9 @@ struct Manifest {
     /// Whether it has taken level 2, which release 0.3.0 lacks.
     #[serde(default)]
     has_identity: bool,
+    /// The level that it has taken. Releases up to 0.6.0 know only the two fields above.
+    #[serde(default)]
+    level: u16,
 }
 
 /// Whether the directory holds a secured cluster.
@@ -195,6 +199,7 @@ impl DataDir {
             secure: false,
             finalized: true,
             has_identity: true,
+            level: MAX_LEVEL,
         };
         self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
@@ -215,10 +220,10 @@ impl DataDir {
 
     /// Records that the cluster takes the highest feature level. Returns whether it had a lower one before.
     pub(crate) fn mark_finalized(&self) -> Result<bool, Error> {
-        let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.has_identity) else {
+        let Some(manifest) = read_manifest(&self.path)?.filter(|it| it.level < MAX_LEVEL) else {
             return Ok(false);
         };
-        self.write_manifest(&Manifest { finalized: true, has_identity: true, ..manifest })?;
+        self.write_manifest(&Manifest { finalized: true, has_identity: true, level: MAX_LEVEL, ..manifest })?;
         Ok(true)
     }
 

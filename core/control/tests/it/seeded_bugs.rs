@@ -18,6 +18,7 @@ const STORIES: &[(&str, &str)] = &stories! {
     "elections.txt",
     "elr.txt",
     "elr-examples.txt",
+    "elr-leaderless.txt",
     "reassignment.txt",
     "configs.txt",
     "producer-ids.txt",
