@@ -10,10 +10,11 @@ use std::time::Instant;
 use minikafka_model::{ErrorCode, Offset, TopicPartition};
 use minikafka_proto::Malformed;
 use minikafka_proto::replica::PartitionData;
-use minikafka_replication::{Effect, Fetched, LeaderBounds, Next};
+use minikafka_replication::{Effect, FetchResponse, Fetched, LeaderBounds, Next, Replica};
 
 use super::messages::decode_partition;
 use super::state::Fetcher;
+use super::truncations;
 use crate::partition::Partition;
 
 /// A partition whose batches wait for an epoch checkpoint.
@@ -66,6 +67,11 @@ impl<'a> Appender<'a> {
         let leader_end = Offset(data.log_end_offset);
         let traced = std::mem::take(&mut data.traced);
         let fetched = Fetched { generation: data.generation, answer: decode_partition(data)? };
+
+        if matches!(fetched.answer, FetchResponse::Diverging(_)) {
+            truncations::start(context, hosted, move |replica, now, out| replica.fetched(now, fetched, out));
+            return Ok(Some(Next::Stop));
+        }
 
         let now = context.clock.now();
         traffic.start_append(now.mono);
@@ -130,6 +136,15 @@ impl<'a> Appender<'a> {
     ) -> Option<Next> {
         let context = &self.fetcher.context;
         let hosted = context.replicas.get(partition)?;
+        let own_end = hosted.summary().bounds.map(|own| own.log_end);
+        if bounds.is_ok_and(|leaders| Some(leaders.log_end) < own_end) {
+            let input = move |replica: &mut Replica, now, out: &mut _| {
+                replica.leader_bounds(now, generation, bounds, out)
+            };
+            truncations::start(context, hosted, input);
+            return Some(Next::Stop);
+        }
+
         let now = context.clock.now();
 
         let (next, effects) = context

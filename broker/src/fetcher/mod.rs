@@ -15,7 +15,9 @@ mod state;
 mod stream;
 mod thread;
 mod throttle;
+mod truncations;
 
 pub(crate) use connection::connect;
 pub(crate) use pool::ReplicaFetcherManager;
 pub(crate) use state::FetcherContext;
+pub(crate) use truncations::Truncations;

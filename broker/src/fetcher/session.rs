@@ -118,8 +118,12 @@ impl FetchSession {
         self.session.next(partition, next);
     }
 
-    /// Starts a new generation. `None` if the replica is gone, cannot fetch or follows another leader.
+    /// Starts a new generation. `None` if the replica is gone, cannot fetch, follows another leader or is
+    /// being truncated.
     fn restart_fetch(&self, partition: TopicPartition) -> Option<FetchState> {
+        if self.context.truncations.is_pending(partition) {
+            return None;
+        }
         let hosted = self.context.replicas.get(partition)?;
         hosted.lock().replica.restart_fetch_from(self.leader)
     }

@@ -7,6 +7,7 @@ use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_node::{Clock, Faults, Transport};
 
 use super::inbox::{Command, Inbox};
+use super::truncations::Truncations;
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::metadata_cache::MetadataCache;
@@ -29,6 +30,7 @@ pub(crate) struct FetcherContext {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) faults: Arc<Faults>,
+    pub(crate) truncations: Truncations,
 }
 
 /// One fetcher thread.

@@ -14,7 +14,7 @@ use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, Transac
 use crate::diagnostics::{Diagnostics, DiskMonitor};
 use crate::disk_watchdog::DiskWatchdog;
 use crate::explain::Explainer;
-use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
+use crate::fetcher::{FetcherContext, ReplicaFetcherManager, Truncations};
 use crate::http::{BrokerHttp, Gauges, StateReader};
 use crate::kafka::{
     Authorizer, FetchHandler, FetchSessions, Interceptor, KafkaApis, ProduceHandler, QuotaManager,
@@ -94,6 +94,7 @@ impl Components {
             replicas: Arc::clone(&replicas),
             diagnostics: Arc::clone(&diagnostics),
             faults: Arc::clone(&faults),
+            truncations: Truncations::default(),
         });
         let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
 

@@ -105,6 +105,8 @@ pub enum SeededBug {
     OutdatedDirectoryForgotten,
     /// The checkpoints keep the entries of a lost log that is no longer assigned.
     UnassignedLogsRemembered,
+    /// The marks of an empty start still apply after the previous directory was copied over it.
+    MarksOutliveTheirDirectory,
 }
 
 impl SeededBug {

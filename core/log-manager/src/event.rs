@@ -21,6 +21,8 @@ pub enum LogEvent {
     LeftoversFound { topic: String, partition: i32, reason: String },
     /// A full disk has cost a log its `*.unconfirmed.torn` files.
     TailsDeleted { topic: String, partition: i32, bytes: u64 },
+    /// An `*.unconfirmed.torn` file lay below the log start, or was too old.
+    TailExpired { topic: String, partition: i32, path: String, reason: String },
     /// A malformed checkpoint or `partition.metadata` was renamed, or damaged files were left over.
     FileSetAside { reason: String },
     /// A directory that the metadata does not assign to this broker was renamed.
@@ -171,6 +173,9 @@ impl fmt::Display for LogEvent {
                 partition,
                 format!("Deleted {bytes} bytes of *.unconfirmed.torn files, because the disk is full"),
             ),
+            LogEvent::TailExpired { topic, partition, path, reason } => {
+                (topic, partition, format!("Deleted {path}, because {reason}"))
+            }
             LogEvent::StrayLog { topic, partition, path } => {
                 (topic, partition, format!("The log is not assigned to this broker; moved it to {path}"))
             }

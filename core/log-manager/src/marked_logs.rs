@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use minikafka_model::{PartitionIndex, TopicId, TopicPartition};
+use minikafka_model::{DirectoryId, PartitionIndex, TopicId, TopicPartition};
 use minikafka_storage::{Disk, DiskOp, FileWrite, LogError};
 
 use crate::checked_line;
@@ -16,6 +16,9 @@ use crate::io_error::io_error;
 pub(crate) const SUPERSEDED_LOGS: &str = "minikafka-superseded-logs";
 /// The logs that the broker has started without.
 pub(crate) const NEW_LOGS: &str = "minikafka-new-logs";
+/// An entry with this index holds the id of the directory that the marks belong to, in the place of a topic's. Release
+/// 0.6.0 takes it for the mark of a log that it does not have, and drops it.
+const OWNER_INDEX: PartitionIndex = PartitionIndex(-1);
 /// Enough for half a million replicas.
 const MAX_BYTES: usize = 16 << 20;
 
@@ -26,6 +29,8 @@ pub(crate) struct MarkedLogs {
     partitions: BTreeSet<TopicPartition>,
     /// What the file lists, or `None` if it is damaged.
     stored: Option<BTreeSet<TopicPartition>>,
+    /// The entry with [`OWNER_INDEX`], if the marks are bound to a directory.
+    owner: Option<TopicPartition>,
 }
 
 impl MarkedLogs {
@@ -37,7 +42,25 @@ impl MarkedLogs {
         } else {
             Some(BTreeSet::new())
         };
-        Ok(MarkedLogs { path, partitions: stored.clone().unwrap_or_default(), stored })
+        Ok(MarkedLogs { path, partitions: stored.clone().unwrap_or_default(), stored, owner: None })
+    }
+
+    /// Binds the marks to the id in `meta.properties`, and drops those that were made under another. An operator who
+    /// copies a broker's previous directory into its new one leaves this file in place:
+    ///
+    /// 1. Three brokers start on new volumes, and mark their logs as new.
+    /// 2. They are stopped, and get their data with `cp -a old/. new`.
+    /// 3. Every log is complete, and would wait for itself.
+    ///
+    /// Without `meta.properties`, nothing shows that such a copy is complete, and the marks stay.
+    pub(crate) fn bind_to(&mut self, directory: DirectoryId) {
+        let owner = TopicPartition { topic: TopicId(directory.0), partition: OWNER_INDEX };
+        let has_other_owner = self.partitions.iter().any(|at| at.partition == OWNER_INDEX && *at != owner);
+        if has_other_owner {
+            self.partitions.clear();
+        }
+        self.partitions.remove(&owner);
+        self.owner = Some(owner);
     }
 
     /// Whether the file cannot be read, so that any log may be marked.
@@ -64,19 +87,23 @@ impl MarkedLogs {
 
     /// Writes the file if the list has changed, or removes it with the last entry.
     pub(crate) fn save(&mut self, disk: &dyn Disk) -> Result<(), LogError> {
-        if self.stored.as_ref() == Some(&self.partitions) {
+        let mut listed = self.partitions.clone();
+        if !listed.is_empty() {
+            listed.extend(self.owner);
+        }
+        if self.stored.as_ref() == Some(&listed) {
             return Ok(());
         }
 
         let path = &self.path;
-        if !self.partitions.is_empty() {
-            let entries = self.partitions.iter().map(|at| format!("{}:{}", at.topic, at.partition));
+        if !listed.is_empty() {
+            let entries = listed.iter().map(|at| format!("{}:{}", at.topic, at.partition));
             let bytes = checked_line::encode(&entries.collect::<Vec<_>>().join(" "));
             FileWrite { path: path.clone(), bytes }.run(disk)?;
         } else if disk.exists(path).map_err(io_error(DiskOp::List, path))? {
             disk.remove_file(path).map_err(io_error(DiskOp::Remove, path))?;
         }
-        self.stored = Some(self.partitions.clone());
+        self.stored = Some(listed);
         Ok(())
     }
 }
@@ -99,6 +126,30 @@ mod tests {
     use minikafka_storage::{SimDisk, SimFault};
 
     use super::*;
+
+    #[test]
+    fn marks_lapse_with_the_directorys_id_and_not_otherwise() {
+        let disk = SimDisk::new();
+        let dir = Path::new("/data");
+        disk.create_dir(dir).unwrap();
+        let at = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex::ZERO };
+        let start_as = |id| {
+            let mut logs = MarkedLogs::read(&disk, dir, NEW_LOGS).unwrap();
+            logs.bind_to(DirectoryId(Uuid(id)));
+            logs.save(&disk).unwrap();
+            logs
+        };
+
+        // As release 0.6.0 writes them, without an id.
+        let mut unbound = MarkedLogs::read(&disk, dir, NEW_LOGS).unwrap();
+        unbound.extend(&[at].into());
+        unbound.save(&disk).unwrap();
+
+        assert!(start_as(1).contains(at));
+        assert!(start_as(1).contains(at));
+        assert!(!start_as(2).contains(at));
+        assert!(!disk.exists(&dir.join(NEW_LOGS)).unwrap());
+    }
 
     #[test]
     fn the_marks_of_many_logs_outlast_a_full_disk_and_a_restart() {

@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use minikafka_metadata::{BrokerHistory, ConfigResource, Image, MetadataLoss, Position, UsedIds};
-use minikafka_model::{BrokerEpoch, Founding, MetadataOffset, PartitionEpoch, ProducerId, Term};
+use minikafka_model::{BrokerEpoch, Founding, MetadataOffset, PartitionEpoch, ProducerId, Term, WallMs};
 use minikafka_storage::{Disk, FileWrite, LogError, OpenMode};
 
 use crate::checked_line;
@@ -58,6 +58,9 @@ pub(crate) struct MetadataCheckpoint {
     /// The file does not exist. After a loss was found, that is how the operator accepts it.
     is_deleted: bool,
     history: HistoryFile,
+    /// Since when releases that date their cuts have run on this directory. Earlier ones ignore that field of the
+    /// checkpoint, and drop it at their next write.
+    cuts_dated_since: Option<WallMs>,
 }
 
 /// A checksum of what decides whether a broker keeps records: the assignments and the dynamic configuration.
@@ -87,7 +90,8 @@ impl MetadataCheckpoint {
     /// stands in: it is the offset of a registration, and so a lower bound.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, previous: Option<BrokerEpoch>) -> Result<Self, LogError> {
         let path = dir.join(METADATA_CHECKPOINT);
-        let found = checked_line::read(disk, &path)?.and_then(|line| decode(&line));
+        let line = checked_line::read(disk, &path)?;
+        let found = line.as_deref().and_then(decode);
         let bound =
             previous.map(|epoch| Applied { offset: MetadataOffset(epoch.0), fingerprint: 0, suspect: false });
         let is_deleted =
@@ -98,7 +102,14 @@ impl MetadataCheckpoint {
             applied: found.or(bound),
             is_deleted,
             history: HistoryFile::read(disk, dir)?,
+            cuts_dated_since: line.and_then(|line| line.split(' ').nth(3)?.parse().ok()).map(WallMs),
         })
+    }
+
+    /// From when the age of an unconfirmed tail counts at the earliest. After an upgrade that is the `now` of the first
+    /// call, which the next checkpoint stores.
+    pub(crate) fn cuts_dated_since(&mut self, now: WallMs) -> WallMs {
+        *self.cuts_dated_since.get_or_insert(now)
     }
 
     /// What to register with. Until a loss is accepted the controllers judge again, since they may have been
@@ -200,7 +211,7 @@ impl MetadataCheckpoint {
             "the metadata checkpoint goes back only after an accepted loss"
         );
 
-        FileWrite { path: self.path.clone(), bytes: encode(applied) }.run(disk)?;
+        FileWrite { path: self.path.clone(), bytes: encode(applied, self.cuts_dated_since) }.run(disk)?;
         self.applied = Some(applied);
         self.is_deleted = false;
         Ok(())
@@ -220,8 +231,9 @@ fn only_offset(offset: MetadataOffset) -> UsedIds {
     }
 }
 
-fn encode(Applied { offset, fingerprint, suspect }: Applied) -> Vec<u8> {
-    checked_line::encode(&format!("{offset} {fingerprint} {suspect}"))
+fn encode(Applied { offset, fingerprint, suspect }: Applied, cuts_dated_since: Option<WallMs>) -> Vec<u8> {
+    let since = cuts_dated_since.map(|since| format!(" {}", since.0)).unwrap_or_default();
+    checked_line::encode(&format!("{offset} {fingerprint} {suspect}{since}"))
 }
 
 fn decode(line: &str) -> Option<Applied> {
@@ -250,6 +262,20 @@ mod tests {
         assert!(restart().check(&disk, BrokerEpoch(40), 7).is_err());
         assert!(restart().check(&disk, BrokerEpoch(41), 8).is_err());
         assert!(restart().check(&disk, BrokerEpoch(41), 7).is_ok(), "the controllers were restored");
+    }
+
+    #[test]
+    fn the_time_of_the_upgrade_outlasts_a_restart() {
+        let disk = SimDisk::new();
+        let dir = Path::new("/data");
+        disk.create_dir(dir).unwrap();
+        let restart = || MetadataCheckpoint::read(&disk, dir, None).unwrap();
+        restart().save(&disk, MetadataOffset(40), || 7).unwrap();
+
+        let mut upgraded = restart();
+        assert_eq!(upgraded.cuts_dated_since(WallMs(1000)), WallMs(1000));
+        upgraded.save(&disk, MetadataOffset(41), || 7).unwrap();
+        assert_eq!(restart().cuts_dated_since(WallMs(2000)), WallMs(1000));
     }
 
     #[test]

@@ -183,7 +183,8 @@ impl ReplicaState {
             None
         };
 
-        let truncated = self.log.cut(Cut { to, restart_at, high_watermark }, now)?;
+        let cut = Cut { to, restart_at, high_watermark, has_unclean_leader: self.has_unclean_leader };
+        let truncated = self.log.cut(cut, now)?;
         schedule_cleanup(truncated, out);
         Ok(())
     }

@@ -59,9 +59,10 @@ pub use epoch_history::{EpochEntry, EpochHistory};
 pub use error::{Damage, DiskOp, LogError, Reach, is_resource_exhaustion};
 pub use log::{
     Appended, Backlog, Candidate, CompactionError, Cut, DeletedSegment, DeletionReason, EpochCheckpoint,
-    Leftovers, Log, LogOutline, LogReader, Opening, ReadLimit, ReadRecords, ReadStop, RecoveryReport,
-    Remainder, Removal, Retained, Round, RoundStats, SegmentOutline, SnapshotSync, SyncInProgress, SyncPlan,
-    SyncUpto, Synced, TailCache, TimeHit, TornTail, Truncated, Verified, move_torn_files,
+    ExpiredTails, Leftovers, Log, LogOutline, LogReader, Opening, ReadLimit, ReadRecords, ReadStop,
+    RecoveryReport, Remainder, Removal, Retained, Round, RoundStats, SegmentOutline, SnapshotSync,
+    SyncInProgress, SyncPlan, SyncUpto, Synced, TailCache, TailExpiry, TimeHit, TornTail, Truncated,
+    Verified, move_torn_files,
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,

@@ -8,8 +8,10 @@
 //! check deletes one *group* of each log's segments, which bounds how long it holds the replica's lock, and
 //! queues a task for the next. Each group needs current settings again.
 
+use std::time::Duration;
+
 use minikafka_model::{Mono, Offset, seeded_bug};
-use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Remainder, Retained};
+use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Remainder, Retained, TailExpiry};
 
 use super::{Hosted, LogManager, State, lock};
 use crate::config::SeededBug;
@@ -136,6 +138,8 @@ impl<H: Clone> LogManager<H> {
             None => return,
         };
 
+        // First, so that no copy of a record is left once its segment has been unlinked.
+        self.expire_tails(rt, hosted);
         for segment in &retained.deleted {
             rt.emit(LogEvent::SegmentDeleted {
                 topic: hosted.topic.to_string(),
@@ -162,6 +166,30 @@ impl<H: Clone> LogManager<H> {
                 }
             }
         }
+    }
+
+    /// Deletes the `*.unconfirmed.torn` files that lie below the log start, or are too old.
+    fn expire_tails(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) {
+        let now = self.expiry_time(rt);
+        let dated_since = lock(&self.metadata_checkpoint).cuts_dated_since(now);
+        let Some(expired) = hosted.with_log(rt, |log| log.expire_unconfirmed_tails(now, dated_since)) else {
+            return;
+        };
+
+        for (path, expiry) in &expired.files {
+            let reason = match expiry {
+                TailExpiry::BelowLogStart => "it is below the log start offset",
+                TailExpiry::TooOld => "it was cut from the log more than seven days ago",
+            };
+            rt.emit(LogEvent::TailExpired {
+                topic: hosted.topic.to_string(),
+                partition: hosted.at.partition.0,
+                path: path.display().to_string(),
+                reason: reason.to_owned(),
+            });
+        }
+        // Nothing reads these files, so they need no delay.
+        self.discard(rt, Duration::ZERO, Garbage::Files(expired.removal));
     }
 
     /// Only for [`SeededBug::RetentionBeforeMetadata`]: applies the default retention to the unopened logs.

@@ -64,8 +64,10 @@ impl<H: Clone> LogManager<H> {
             rt.emit(event);
         }
 
+        // Logs that no checkpoint knows were restored into a new directory, which still lacks all others.
+        let has_own_logs = !partitions.is_empty() && !self.store.directory.checkpointed_names().is_empty();
         // Before the check, which forgets the checkpoint if the operator has accepted a loss.
-        let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
+        let wiped = !has_own_logs && lock(&self.metadata_checkpoint).is_absent();
         lock(&self.metadata_checkpoint).check(
             &*self.store.disk,
             image.broker_epoch(),
@@ -124,6 +126,7 @@ impl<H: Clone> LogManager<H> {
         // renamed before logs are created, which may need their names.
         self.save_marks(rt, &mut logs);
         self.checkpoint_history(rt, &logs);
+        lock(&self.metadata_checkpoint).cuts_dated_since(rt.now().wall);
         self.checkpoint_metadata(rt, &logs.image);
         self.rename_leaving(rt, &mut logs);
 

@@ -94,7 +94,7 @@ impl Store {
     ) -> Result<(Store, Inventory), DirectoryError> {
         // Before the clean shutdown marker is removed, which a failed start should leave in place.
         let superseded = MarkedLogs::read(&*disk, path, SUPERSEDED_LOGS)?;
-        let new_logs = MarkedLogs::read(&*disk, path, NEW_LOGS)?;
+        let mut new_logs = MarkedLogs::read(&*disk, path, NEW_LOGS)?;
 
         // Each pass renames one malformed file that the broker can do without.
         let mut events = Vec::new();
@@ -127,6 +127,8 @@ impl Store {
         // Without recovery points a shortened log would pass as complete.
         let clean = if lost_recovery_points { None } else { contents.clean };
         let identity = identity_of(&directory, clean.as_ref().and_then(|marker| marker.broker_epoch), config);
+        new_logs.bind_to(identity.directory);
+        seeded_bug!(config, MarksOutliveTheirDirectory => let new_logs = MarkedLogs::read(&*disk, path, NEW_LOGS)?);
         let partitions = contents.partitions.into_iter().map(|dir| ((dir.topic.clone(), dir.partition), dir));
         let mut inventory = Inventory {
             clean: clean.is_some(),

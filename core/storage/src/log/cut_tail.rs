@@ -4,35 +4,22 @@
 //! leader's, and after a crash as old as its checkpoint. Nor need it learn that its leader has lost records:
 //! the mark of an unclean election is gone once another follower has joined. So every tail is kept:
 //!
-//! | The cut begins | Files | Deleted by |
+//! | The cut | Files | Deleted by |
 //! |---|---|---|
-//! | Below the high watermark | `OFFSET.N.torn` | The operator |
-//! | At or above it, as in most failovers | `OFFSET.N.unconfirmed.torn` | Later cuts, beyond [`UNCONFIRMED_LIMIT`], or a full disk |
+//! | Begins below the high watermark, or the leader is known to be unclean | `OFFSET.N.torn` | The operator |
+//! | Any other, as in most failovers | `OFFSET.N.unconfirmed.torn` | The broker (`unconfirmed_tails.rs`) |
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use minikafka_model::{Offset, WallMs};
 
-use super::removal::{NewNames, Removal};
+use super::removal::NewNames;
 use super::torn_tail::{copy, unused_path};
+use super::unconfirmed_tails::{Limit, UNCONFIRMED_LIMIT};
 use super::{Log, Truncated};
-use crate::disk::OpenMode;
-use crate::error::{At, DiskOp, LogError, Reach, is_out_of_space, unless_damaged};
+use crate::error::{At, DiskOp, LogError, Reach, best_effort, is_out_of_space, unless_damaged};
 use crate::segment::Segment;
-
-const UNCONFIRMED_SUFFIX: &str = ".unconfirmed.torn";
-
-/// What one log keeps of the tails that are not known to be committed. `docs/operating/damage.md` states it.
-const UNCONFIRMED_LIMIT: Limit = Limit { cuts: 32, bytes: 256 << 20 };
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Limit {
-    pub(super) cuts: u64,
-    pub(super) bytes: u64,
-}
 
 /// A follower's truncation.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +30,9 @@ pub struct Cut {
     pub restart_at: Option<Offset>,
     /// The follower's high watermark.
     pub high_watermark: Offset,
+    /// The leader has won an unclean election, so that even records above the high watermark are likely to be
+    /// committed ones that it lacks.
+    pub has_unclean_leader: bool,
 }
 
 /// The part of one segment that a cut removes.
@@ -81,7 +71,10 @@ impl Log {
             self.modify(|log| log.make_copies(&mut plan))?;
         }
 
-        self.may_have_unconfirmed_tails |= plan.unconfirmed.is_some();
+        if let Some(number) = plan.unconfirmed {
+            self.may_have_unconfirmed_tails = true;
+            self.last_unconfirmed_cut = Some((number, now));
+        }
         let old_end = self.end;
         let truncate = |log: &mut Log| match cut.restart_at {
             Some(at) => log.restart_keeping(at, &plan.renames, now),
@@ -106,26 +99,6 @@ impl Log {
             let _ = self.remove_unconfirmed_beyond(limit, newest, &mut truncated.removal);
         }
         Ok(truncated)
-    }
-
-    /// Deletes the unconfirmed tails, and returns their size. On a full disk they would keep this replica out of
-    /// the ISR, which endangers records that are known to be committed. What an error leaves, the next call deletes.
-    pub fn delete_unconfirmed_tails(&mut self) -> u64 {
-        if !self.may_have_unconfirmed_tails {
-            return 0;
-        }
-        let Ok(files) = self.unconfirmed_files() else { return 0 };
-
-        self.may_have_unconfirmed_tails = false;
-        let mut freed = 0;
-        for path in files.values() {
-            let size = self.disk.open(path, OpenMode::Read).and_then(|file| file.size()).unwrap_or(0);
-            match self.disk.remove_file(path) {
-                Ok(()) => freed += size,
-                Err(_) => self.may_have_unconfirmed_tails = true,
-            }
-        }
-        freed
     }
 
     /// Writes and syncs the copies of a plan. Without space for them, it takes them out of the plan.
@@ -153,9 +126,9 @@ impl Log {
 
         let mut plan = Plan::default();
         let mut bytes_left = u64::MAX;
-        if first.offset.max(self.start) >= cut.high_watermark {
-            let last_cut = self.unconfirmed_files()?.into_keys().next();
-            plan.unconfirmed = Some(last_cut.map_or(0, |(Reverse(number), _)| number.saturating_add(1)));
+        let is_above_high_watermark = first.offset.max(self.start) >= cut.high_watermark;
+        if is_above_high_watermark && !cut.has_unclean_leader {
+            plan.unconfirmed = Some(self.next_unconfirmed_cut()?);
             bytes_left = limit.bytes;
         }
 
@@ -168,12 +141,17 @@ impl Log {
 
             let segment = &piece.segment;
             let path = match plan.unconfirmed {
-                Some(number) => self.dir.join(format!("{:020}.{number}{UNCONFIRMED_SUFFIX}", piece.offset.0)),
+                Some(number) => self.unconfirmed_path(piece.offset, number),
                 None => unused_path(segment, piece.offset)?,
             };
             let leaves_log = cut.restart_at.is_some() || segment.base > cut.to;
             if leaves_log && piece.bytes == segment.size() {
                 segment.log.release_ahead();
+                if plan.unconfirmed.is_some() {
+                    // This changes only the modification time, from which the tail's age is counted.
+                    let touched = segment.log.set_len(piece.bytes).at(DiskOp::Write, &segment.path);
+                    best_effort(touched)?;
+                }
                 plan.renames.insert(segment.path.clone(), path);
             } else {
                 plan.copies.push((piece, path));
@@ -204,36 +182,6 @@ impl Log {
 
     fn remove_copies(&self, plan: &Plan) {
         plan.copies.iter().for_each(|(_, path)| drop(self.disk.remove_file(path)));
-    }
-
-    /// The files of unconfirmed tails, by the number of their cut from the newest on, and then by offset.
-    fn unconfirmed_files(&self) -> Result<BTreeMap<(Reverse<u64>, u64), PathBuf>, LogError> {
-        let key = |name: &str| {
-            let (offset, number) = name.strip_suffix(UNCONFIRMED_SUFFIX)?.split_once('.')?;
-            Some((Reverse(number.parse().ok()?), offset.parse().ok()?))
-        };
-        let entries = self.disk.list(&self.dir).at(DiskOp::List, &self.dir)?;
-        Ok(entries.iter().filter_map(|entry| Some((key(&entry.name)?, self.dir.join(&entry.name)))).collect())
-    }
-
-    /// Removes the files of the oldest unconfirmed tails, until the others are within the limit.
-    fn remove_unconfirmed_beyond(
-        &self,
-        limit: Limit,
-        newest: u64,
-        removal: &mut Removal,
-    ) -> Result<(), LogError> {
-        let mut bytes = 0_u64;
-        for ((Reverse(number), _), path) in self.unconfirmed_files()? {
-            let size = self.disk.open(&path, OpenMode::Read).and_then(|file| file.size());
-            bytes = bytes.saturating_add(size.at(DiskOp::Read, &path)?);
-
-            let later_cuts = newest.saturating_sub(number);
-            if later_cuts >= limit.cuts || bytes > limit.bytes {
-                removal.take(&*self.disk, &path)?;
-            }
-        }
-        Ok(())
     }
 
     /// Copies the batches from `from` on to `*.torn` files, if there is space, and then runs `truncate`.

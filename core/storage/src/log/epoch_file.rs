@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Log;
 use crate::checkpoint::{FileWrite, LEADER_EPOCH_CHECKPOINT, epochs_to_text};
-use crate::disk::Disk;
-use crate::error::{LogError, Reach};
+use crate::disk::{Disk, OpenMode};
+use crate::error::{At, DiskOp, LogError, Reach};
 use crate::guarded_dir::GuardedDir;
 
 /// Tracks which version of the epoch history is on disk. A log shares it with its checkpoints in flight.
@@ -102,6 +102,16 @@ impl Log {
     /// Whether the file has the history as it is now.
     pub fn epoch_checkpoint_is_current(&self) -> bool {
         self.epoch_file.is_current()
+    }
+}
+
+/// Gives a log without epochs an empty file, as Kafka does. In a copy of the directory, that replaces the file of a
+/// deleted topic of the same name, which would make its leftovers pass for a restored log (`leftovers.rs`).
+pub(super) fn create_if_missing(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
+    let path = epoch_path(dir);
+    match disk.open(&path, OpenMode::CreateNew) {
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(()),
+        created => created.map(drop).at(DiskOp::Create, &path),
     }
 }
 

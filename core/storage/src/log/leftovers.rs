@@ -13,6 +13,9 @@
 //! for the segment that is named after the end of a current one. Only the first segment is in doubt: each
 //! pass has left an extent file, and a topic that was created again begins *below* its leftovers.
 //!
+//! A backup that is copied over a new, empty log looks the other way round: the empty segment and the checkpoints of
+//! the log directory are the leftovers. Its `leader-epoch-checkpoint` shows that, because it describes the backup.
+//!
 //! The evidence may itself be damaged or come from another log, so a segment is renamed and never deleted.
 
 use std::fmt;
@@ -70,6 +73,7 @@ impl fmt::Display for Leftovers {
 }
 
 /// The files of a partition directory that may be leftovers.
+#[derive(Clone)]
 pub(super) struct Listing {
     /// Ordered by base offset.
     pub(super) segments: Vec<Arc<Segment>>,
@@ -117,8 +121,37 @@ impl Listing {
     ) -> Result<(Found, Stale), LogError> {
         let evidence =
             Evidence { opening, recovery_point, epochs: read_epochs(disk, dir)?.unwrap_or_default() };
-        let first = self.current_first(&evidence)?;
-        let (gone, rest) = self.segments.split_at(self.count_gone(first, &evidence)?);
+        let (found, stale) = self.clone().separate_by(&evidence)?;
+
+        // An empty log that has led has an epoch at its own base, which a leftover may span by chance.
+        let first_epoch_start = evidence.epochs.entries().first().map(|first| first.start);
+        let is_without_history =
+            |segment: &&Arc<Segment>| segment.size() == 0 && Some(segment.base) != first_epoch_start;
+        match found.segments.first().filter(is_without_history) {
+            Some(empty) if evidence.describes(&self.segments)? => self.separate_restored(empty, &evidence),
+            _ => Ok((found, stale)),
+        }
+    }
+
+    /// Separates again, without the segment of the `empty` log that a backup was copied over.
+    fn separate_restored(
+        mut self,
+        empty: &Arc<Segment>,
+        evidence: &Evidence<'_>,
+    ) -> Result<(Found, Stale), LogError> {
+        self.segments.retain(|segment| segment.base != empty.base);
+        let empty_extents = Vec::from_iter(self.extents.extract_if(.., |extent| extent.first == empty.base));
+
+        let (found, mut stale) = self.separate_by(evidence)?;
+        stale.segments.push(Arc::clone(empty));
+        stale.extents.extend(empty_extents);
+        Ok((found, stale))
+    }
+
+    fn separate_by(self, evidence: &Evidence<'_>) -> Result<(Found, Stale), LogError> {
+        let opening = evidence.opening;
+        let first = self.current_first(evidence)?;
+        let (gone, rest) = self.segments.split_at(self.count_gone(first, evidence)?);
         let chain = evidence.chain(rest)?;
 
         let extent = first.and_then(|first| self.merged_extent(first, opening));
@@ -220,6 +253,16 @@ impl Evidence<'_> {
     /// The epoch history begins at the log start, so the log has deleted nothing above that.
     fn may_begin_at(&self, offset: Offset) -> bool {
         self.epochs.entries().first().is_none_or(|first| offset <= first.start)
+    }
+
+    /// Whether the epoch history begins at a batch of one of these segments, in that batch's epoch.
+    fn describes(&self, segments: &[Arc<Segment>]) -> Result<bool, LogError> {
+        let Some(first) = self.epochs.entries().first() else { return Ok(false) };
+        let Some(segment) = segments.iter().rfind(|segment| segment.base <= first.start) else {
+            return Ok(false);
+        };
+        let batch = unless_damaged(segment.locate_unloaded(first.start))?.flatten();
+        Ok(batch.is_some_and(|(_, batch)| self.epochs.matches(&batch)))
     }
 
     /// Whether a start file can be this log's. One of a deleted topic would hide or erase the new records.

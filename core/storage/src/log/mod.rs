@@ -33,6 +33,7 @@ mod time;
 mod torn_tail;
 mod transactions;
 mod truncate;
+mod unconfirmed_tails;
 
 pub use append::Appended;
 pub use compaction::{Backlog, Candidate, CompactionError, Round, RoundStats};
@@ -53,6 +54,7 @@ pub use tail_cache::TailCache;
 pub use time::TimeHit;
 pub use torn_tail::move_torn_files;
 pub use truncate::Truncated;
+pub use unconfirmed_tails::{ExpiredTails, TailExpiry};
 
 use std::path::Path;
 use std::sync::Arc;
@@ -127,6 +129,8 @@ pub struct Log {
     truncation_noted: bool,
     /// False once the directory is known to have no `*.unconfirmed.torn` file.
     may_have_unconfirmed_tails: bool,
+    /// The number and the time of the last cut that has left such files since the log was opened.
+    last_unconfirmed_cut: Option<(u64, WallMs)>,
     /// The offsets that the segments must cover, as recorded in the directory.
     extent: Option<Extent>,
     /// See [`Extent::superseding_below`].

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use minikafka_model::{Offset, WallMs};
 
+use super::epoch_file::create_if_missing;
 use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
 use super::leftovers::{Listing, Stale};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
@@ -105,6 +106,9 @@ impl Log {
         if segments.is_empty() {
             segments.push(create_segment(disk, dir, end, &config, None)?);
         }
+        if epochs.entries().is_empty() {
+            best_effort(create_if_missing(&**disk, dir))?;
+        }
 
         // A roll frees this space, unless it was interrupted or made by an earlier release.
         segments[..segments.len() - 1].iter().for_each(|segment| segment.log.release_ahead());
@@ -168,6 +172,7 @@ impl Log {
     ) -> Log {
         Log {
             may_have_unconfirmed_tails: true,
+            last_unconfirmed_cut: None,
             disk: Arc::clone(&segments[0].disk),
             dir: Arc::clone(&segments[0].dir),
             config,

@@ -486,6 +486,7 @@ export const en = {
   "event.isr_refused": "ISR change rejected",
   "event.isr_shrink": "Smaller ISR proposed",
   "event.leftovers_found": "Leftover files found",
+  "event.tail_expired": "Cut tail deleted",
   "event.tails_deleted": "Cut tails deleted for space",
   "event.log_compacted": "Log compacted",
   "event.log_directory_offline": "Log directory offline",

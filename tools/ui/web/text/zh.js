@@ -482,6 +482,7 @@ export const zh = {
   "event.isr_refused": "ISR 变更被拒绝",
   "event.isr_shrink": "提议收缩 ISR",
   "event.leftovers_found": "发现残留文件",
+  "event.tail_expired": "删除了过期的日志尾部",
   "event.tails_deleted": "为腾出空间删除了截下的日志尾部",
   "event.log_compacted": "日志已压实",
   "event.log_directory_offline": "日志目录离线",

@@ -1,6 +1,6 @@
 //! What a follower's truncation keeps.
 
-use super::super::cut_tail::Limit;
+use super::super::unconfirmed_tails::Limit;
 use super::*;
 
 const END: i64 = 90;
@@ -14,7 +14,12 @@ fn filled() -> (SimDisk, Log) {
 }
 
 fn cut(to: i64, high_watermark: i64) -> Cut {
-    Cut { to: Offset(to), restart_at: None, high_watermark: Offset(high_watermark) }
+    Cut {
+        to: Offset(to),
+        restart_at: None,
+        high_watermark: Offset(high_watermark),
+        has_unclean_leader: false,
+    }
 }
 
 fn names(disk: &SimDisk, suffix: &str) -> Vec<String> {
@@ -155,4 +160,74 @@ fn only_unconfirmed_tails_give_way_to_a_full_disk() {
     assert_eq!(log.delete_unconfirmed_tails(), unconfirmed);
     assert_eq!(content(&disk, ".torn").len() as u64, all - unconfirmed);
     assert!(unconfirmed > 0 && all > unconfirmed);
+}
+
+#[test]
+fn a_cut_under_an_unclean_leader_is_kept_for_the_operator() {
+    let (disk, mut log) = filled();
+    let _ = log.cut(Cut { has_unclean_leader: true, ..cut(30, 30) }, now()).unwrap();
+    assert_eq!(names(&disk, ".unconfirmed.torn"), [""; 0]);
+    assert_eq!(batches_in(&disk, ".torn"), (30..END).step_by(3).collect());
+}
+
+const WEEK_MS: i64 = 7 * 24 * 3_600_000;
+
+/// Returns why each file went.
+fn expire(disk: &SimDisk, log: &mut Log, now: i64, dated_since: i64) -> Vec<TailExpiry> {
+    let expired = log.expire_unconfirmed_tails(WallMs(now), WallMs(dated_since));
+    expired.removal.run(disk).unwrap();
+    expired.files.into_iter().map(|(_, why)| why).collect()
+}
+
+#[test]
+fn an_unconfirmed_file_goes_once_the_log_start_has_passed_its_last_offset() {
+    let (disk, mut log) = filled();
+    let _ = log.cut(cut(81, END), WallMs(0)).unwrap();
+    let _ = log.cut(cut(30, 30), WallMs(0)).unwrap();
+    let committed = content(&disk, "81.0.torn");
+    fill(&mut log, 2, 30, 20);
+
+    // The files begin at 30, 36, 54 and 72, and the last ends at 81.
+    for (start, first_kept) in [(30, 30), (35, 30), (36, 36), (71, 54), (80, 72), (81, 81)] {
+        let _ = log.advance_start(Offset(start)).unwrap();
+        assert!(expire(&disk, &mut log, 0, 0).iter().all(|why| *why == TailExpiry::BelowLogStart));
+        assert_eq!(batches_in(&disk, ".unconfirmed.torn"), (first_kept..81).step_by(3).collect(), "{start}");
+    }
+    let _ = log.advance_start(log.end_offset()).unwrap();
+    assert_eq!(expire(&disk, &mut log, 2 * WEEK_MS, 0), []);
+    assert_eq!(content(&disk, ".torn"), committed);
+}
+
+#[test]
+fn an_unconfirmed_file_goes_a_week_after_its_cut_or_after_the_upgrade() {
+    // The file's time, that of the upgrade, and when the week is over.
+    for (modified, dated_since, expiry) in [(500, 0, 500 + WEEK_MS), (500, 9000, 9000 + WEEK_MS)] {
+        let (disk, mut log) = filled();
+        let _ = log.cut(cut(81, 81), WallMs(0)).unwrap();
+        disk.set_modified(Some(WallMs(modified)));
+        let (mut log, _) = open(&disk, unclean(0));
+
+        assert_eq!(expire(&disk, &mut log, expiry - 1, dated_since), []);
+        assert_eq!(expire(&disk, &mut log, expiry, dated_since), [TailExpiry::TooOld]);
+        assert_eq!(names(&disk, ".torn"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_disk_whose_clock_is_behind_does_not_age_a_new_cut() {
+    let (disk, mut log) = filled();
+    disk.set_modified(Some(WallMs(0)));
+    let _ = log.cut(cut(81, 81), WallMs(2 * WEEK_MS)).unwrap();
+    assert_eq!(expire(&disk, &mut log, 2 * WEEK_MS, 0), []);
+}
+
+#[test]
+fn a_damaged_file_waits_for_its_age() {
+    let (disk, mut log) = filled();
+    let _ = log.cut(cut(81, 81), WallMs(0)).unwrap();
+    disk.put(&Path::new(DIR).join(&names(&disk, ".torn")[0]), &[0xff; 200]);
+    fill(&mut log, 2, 30, 20);
+    let _ = log.advance_start(log.end_offset()).unwrap();
+    assert_eq!(expire(&disk, &mut log, 0, 0), []);
+    assert_eq!(expire(&disk, &mut log, WEEK_MS, 0), [TailExpiry::TooOld]);
 }

@@ -360,3 +360,51 @@ fn a_marker_of_an_earlier_shutdown_does_not_cut_what_was_written_since() {
     disk.process_crash();
     assert_eq!(open(&disk, opening).0.end_offset(), Offset(24));
 }
+
+#[test]
+fn a_backup_that_is_copied_over_an_empty_log_is_served() {
+    for (start, has_extent, has_led) in [18, 40, 54]
+        .into_iter()
+        .flat_map(|start| [(start, true, true), (start, false, true), (start, true, false)])
+    {
+        let (backup, mut log) = filled(0, 4);
+        delete_below(&backup, &mut log, start);
+        let expected = read_all(&log);
+        close(log);
+        if !has_extent {
+            backup.remove_file(&files(&backup, "extent")[0]).unwrap();
+        }
+
+        let disk = new_disk();
+        let (mut empty, _) = open(&disk, unclean(0));
+        if has_led {
+            let _ = empty.assign_epoch(LeaderEpoch(5), Offset::ZERO);
+        }
+        let opening = close(empty);
+
+        for clean in [true, false] {
+            let restored = overlay(&disk, &backup);
+            let (log, report) = open(&restored, Opening { clean, ..opening });
+            assert_eq!((log.start_offset(), read_all(&log)), (Offset(start), expected.clone()));
+            assert!(report.leftovers.kept.is_empty());
+            let (log, again) = open(&restored, close(log));
+            assert_eq!((read_all(&log), again.leftovers), (expected.clone(), Leftovers::default()));
+        }
+    }
+}
+
+#[test]
+fn an_empty_topic_that_has_led_takes_no_leftovers_of_its_predecessor_for_a_backup() {
+    for old_start in [0, 18, 40] {
+        // Both topics are in their first epoch.
+        let (first_pass, mut old) = filled(0, 4);
+        delete_below(&first_pass, &mut old, old_start);
+        old.sync().unwrap();
+
+        let disk = new_disk();
+        let (mut log, _) = open(&disk, unclean(0));
+        let _ = log.assign_epoch(LeaderEpoch(0), Offset::ZERO);
+        let opening = close(log);
+        assert!(!check_opens_as(&overlay(&first_pass, &disk), &disk, opening).kept.is_empty());
+    }
+}

@@ -1,0 +1,79 @@
+//! Truncates logs beside the fetcher threads.
+//!
+//! A truncation first copies and syncs the tail that it removes. After a change of leaders, hundreds of partitions may
+//! need that at once, and their fetcher's other partitions must not wait for it. So a partition leaves its fetch
+//! session until it is truncated, and then returns as after any change of its fetch position.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use minikafka_model::{Now, TopicPartition};
+use minikafka_replication::{Effect, Next, Replica};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::state::FetcherContext;
+use crate::partition::Partition;
+
+/// The most truncations of a broker that run at once. The disk combines syncs that arrive together.
+const THREADS: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct Truncations {
+    /// The partitions whose truncation waits or runs. No fetcher starts to fetch them.
+    pending: Mutex<BTreeSet<TopicPartition>>,
+    threads: Semaphore,
+}
+
+impl Default for Truncations {
+    fn default() -> Truncations {
+        Truncations { pending: Mutex::default(), threads: Semaphore::new(THREADS) }
+    }
+}
+
+impl Truncations {
+    pub(super) fn is_pending(&self, at: TopicPartition) -> bool {
+        self.pending.lock().contains(&at)
+    }
+}
+
+/// Hands a partition back to its fetcher when it is dropped, also if the thread that began the truncation has stopped.
+struct Pending {
+    context: Arc<FetcherContext>,
+    at: TopicPartition,
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        self.context.truncations.pending.lock().remove(&self.at);
+        self.context.replicas.fetcher_updates.put(self.at);
+    }
+}
+
+/// Passes a replica an `input` that may truncate it, on the blocking pool of the calling fetcher thread. That thread
+/// waits for the pool when it stops, so no truncation outlasts the closing of the logs.
+pub(super) fn start(
+    context: &Arc<FetcherContext>,
+    hosted: Arc<Partition>,
+    input: impl FnOnce(&mut Replica, Now, &mut Vec<Effect>) -> Next + Send + 'static,
+) {
+    context.truncations.pending.lock().insert(hosted.at);
+    let pending = Pending { context: Arc::clone(context), at: hosted.at };
+
+    tokio::spawn(async move {
+        let context = Arc::clone(&pending.context);
+        let permit = context.truncations.threads.acquire().await;
+        let truncate = move || {
+            let FetcherContext { replicas, clock, .. } = &*pending.context;
+            let (next, effects) = replicas.input(&hosted, |replica, out| input(replica, clock.now(), out));
+            (replicas.perform(&hosted, effects).unwrap_or(next), pending)
+        };
+        let outcome = tokio::task::spawn_blocking(truncate).await;
+        drop(permit);
+
+        // After a failed truncation, the same fetch would get the same response at once.
+        if let Ok((Next::AskAt(_, retry_at), _pending)) = outcome {
+            tokio::time::sleep(retry_at.since(context.clock.mono())).await;
+        }
+    });
+}
