@@ -79,6 +79,7 @@ fn config(settings: &BrokerSettings) -> LogManagerConfig {
         broker: settings.id,
         defaults: Arc::clone(&settings.config),
         replica: ReplicaConfig {
+            session_timeout: settings.session_timeout,
             lag_time_max: settings.replica_lag_time_max,
             fetch_backoff: settings.replica_fetch_backoff,
             recent: settings.recent.clone(),

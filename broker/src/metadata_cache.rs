@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
-use minikafka_model::{BrokerId, ControllerId};
+use minikafka_model::{BrokerId, ControllerId, PartitionIndex};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -86,9 +87,26 @@ impl MetadataCache {
 
     /// Waits until Metadata responses list the broker.
     pub(crate) async fn until_listed(&self, id: BrokerId) {
+        self.until_published(|image| image.broker(id).is_some_and(|broker| !broker.fenced)).await;
+    }
+
+    /// Waits briefly until Metadata responses have a leader for each of these, as they do right after an election.
+    pub(crate) async fn until_led(&self, partitions: &[(String, i32)]) {
+        const LIMIT: Duration = Duration::from_secs(1);
+
+        let is_leaderless = |image: &Image, (topic, index): &(String, i32)| {
+            let state =
+                image.topic_by_name(topic).and_then(|topic| topic.partitions.get(&PartitionIndex(*index)));
+            state.is_some_and(|state| state.leader.is_none())
+        };
+        let are_led = |image: &Image| !partitions.iter().any(|name| is_leaderless(image, name));
+        let _ = tokio::time::timeout(LIMIT, self.until_published(are_led)).await;
+    }
+
+    async fn until_published(&self, condition: impl Fn(&Image) -> bool) {
         loop {
             let published = self.published.notified();
-            if self.client_image().broker(id).is_some_and(|broker| !broker.fenced) {
+            if condition(&self.client_image()) {
                 return;
             }
             published.await;

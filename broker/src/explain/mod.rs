@@ -1,6 +1,7 @@
 //! Explains and traces writes: collects the state of all nodes, and serves this broker's state to the others.
 
 mod logs;
+mod release;
 mod service;
 
 use std::collections::BTreeMap;
@@ -258,8 +259,9 @@ impl Explainer {
         let awaited = blocked.filter_map(|hosted| {
             let new = hosted.status(image).0.awaited_directories?;
             let brokers = new.brokers.iter().map(|id| id.0).collect();
+            let absent = new.absent.iter().map(|id| id.0).collect();
             let key = partition_key(&hosted.topic, hosted.at.partition.0);
-            Some((key, AwaitedDirectories { brokers, is_every_replica: new.is_every_replica }))
+            Some((key, AwaitedDirectories { brokers, is_every_replica: new.is_every_replica, absent }))
         });
         awaited.collect()
     }

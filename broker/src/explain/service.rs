@@ -11,6 +11,7 @@ use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsR
 use minikafka_proto::{
     check_caller, identify, node_response, read_broker_query, read_query, read_trace, steps_response,
 };
+use minikafka_replication::ReleaseScope;
 use minikafka_watch::StopAnnouncement;
 use minikafka_watch::collect::encode;
 use minikafka_watch::collect::queries::{BrokerQuery, CoordinatedGroups};
@@ -74,6 +75,13 @@ impl Explainer {
             }
             BrokerQuery::Logs { topics, with_segments } => {
                 self.scan(move |broker| encode(&broker.led_logs(topics.as_deref(), with_segments))).await
+            }
+            BrokerQuery::Waiting { partitions, releases } => {
+                self.metadata.until_led(&partitions).await;
+                let scope = if releases { ReleaseScope::Any } else { ReleaseScope::Nothing };
+                let named = BTreeSet::from_iter(partitions);
+                let is_named = move |topic: &str, partition| named.contains(&(topic.to_owned(), partition));
+                Ok(disk.isolate(async move { encode(&self.release(scope, is_named)) }).await)
             }
             BrokerQuery::NextRecords(positions) => {
                 self.scan(move |broker| {

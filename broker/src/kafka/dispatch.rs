@@ -465,9 +465,9 @@ impl KafkaApis {
             ApiKey::CreatePartitions => call
                 .read_limited()?
                 .later(|request| create_partitions::handle(request, Arc::clone(&image), forwarder.clone())),
-            ApiKey::ElectLeaders => call
-                .read_limited()?
-                .later(|request| elect_leaders::handle(request, Arc::clone(&image), forwarder.clone())),
+            ApiKey::ElectLeaders => call.read_limited()?.later(|request| {
+                elect_leaders::handle(request, Arc::clone(&image), forwarder.clone(), self.explainer.clone())
+            }),
             ApiKey::AlterPartitionReassignments => {
                 call.read_limited()?.later(|request| reassignments::alter(request, forwarder.clone()))
             }

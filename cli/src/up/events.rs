@@ -77,6 +77,9 @@ pub(crate) enum Event<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         token_endpoint: Option<&'a str>,
         detached: bool,
+        /// The partitions that wait although their brokers are ready, and how to release them.
+        #[serde(skip_serializing_if = "<[String]>::is_empty")]
+        warnings: &'a [String],
     },
     /// A process exited while the cluster runs.
     Ended {
@@ -155,6 +158,7 @@ fn to_text(event: &Event<'_>) -> String {
             token_endpoint,
             external_bootstrap,
             processes,
+            warnings,
         } => {
             let stop = if *detached {
                 format!("`minikafka down --data-dir {}`", quoted(data))
@@ -187,6 +191,7 @@ fn to_text(event: &Event<'_>) -> String {
             let external = external_bootstrap.map(|it| format!("from containers and other machines: {it}\n"));
             let external = external.unwrap_or_default();
             let nodes: String = processes.iter().map(line).collect();
+            let warnings = warnings.iter().fold(String::new(), |text, it| format!("{text}\nwarning: {it}"));
             format!(
                 "web UI: {ui}\n\
                  {nodes}\
@@ -196,7 +201,7 @@ fn to_text(event: &Event<'_>) -> String {
                  minikafka topic create orders --partitions 3 --replication-factor {copies}{flag}\n      \
                  echo hello | minikafka produce orders{flag}\n      \
                  minikafka consume orders --from beginning --exit-eof{flag}\n\
-                 {stop} stops the cluster; the data stays"
+                 {stop} stops the cluster; the data stays{warnings}"
             )
         }
         Event::Ended { role, id, how, requested: true, .. } => format!("lab: {role} {id} {how}"),
@@ -270,6 +275,7 @@ mod tests {
             security: None,
             token_endpoint: None,
             detached: false,
+            warnings: &[],
         };
         let value: serde_json::Value =
             serde_json::from_str(&serde_json::to_string(&event).expect("JSON")).expect("JSON again");
@@ -291,6 +297,7 @@ mod tests {
             security: None,
             token_endpoint: None,
             detached: false,
+            warnings: &[],
         };
         let text = to_text(&event);
         assert!(text.starts_with("web UI: http://127.0.0.1:19442/\nready after 0.81 s"), "{text}");

@@ -4,6 +4,7 @@ mod detach;
 mod events;
 mod supervise;
 mod topics;
+mod waits;
 mod web;
 
 use std::time::Instant;

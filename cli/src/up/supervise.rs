@@ -8,7 +8,7 @@ use minikafka_cluster::{Error, Exit, LaunchedCluster, Node, Role, Signal, StopSi
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
-use super::{detach, topics, web};
+use super::{detach, topics, waits, web};
 use crate::args::Up;
 use crate::shell::quoted;
 
@@ -70,7 +70,7 @@ impl Supervisor<'_> {
             && cluster.mark_finalized()?
         {
             minikafka_command::errln!(
-                "note: this data is from release 0.3.0 or earlier. It takes the highest level of \
+                "note: this data is from release 0.6.0 or earlier. It takes the highest level of \
                  minikafka.version, which that release cannot open. -X {key}=false keeps the level of \
                  other such directories"
             );
@@ -84,6 +84,7 @@ impl Supervisor<'_> {
         self.wait_until_ready().await?;
         topics::create(cluster, &args.topic).await?;
         let ready_ms = started.elapsed().as_millis() as u64;
+        let warnings = &waits::describe(cluster).await;
         Event::Ready {
             ready_ms,
             bootstrap: &cluster.bootstrap(),
@@ -94,6 +95,7 @@ impl Supervisor<'_> {
             security: cluster.security_dir().as_deref(),
             token_endpoint: cluster.token_endpoint().map(|it| it.url()).as_deref(),
             detached: args.detach,
+            warnings,
         }
         .print(json);
         if args.background {

@@ -6,7 +6,7 @@ use minikafka_model::BrokerId;
 
 use crate::explanation::{Cause, Diagnosis, Problem, Source};
 use crate::query::PartitionQuery;
-use crate::report::{Node, NodeReport};
+use crate::report::{AwaitedDirectories, Node, NodeReport};
 use crate::time::Elapsed;
 use crate::view::{ClusterView, names, some_names};
 
@@ -33,6 +33,7 @@ fn own_problems(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut problems = view.problems();
     problems.extend(view.voter_problems());
     problems.extend(awaited_directories(view));
+    problems.extend(awaited_brokers(view));
     for (id, broker) in &view.brokers {
         let awaited =
             BTreeSet::from_iter(broker.service.awaited_directories.keys().map(|key| partition_name(key)));
@@ -63,18 +64,47 @@ fn partition_name(key: &str) -> String {
     key.replace(':', "-")
 }
 
+/// The waiting partitions that are `wanted`, with their names in a sentence. Internal topics come last.
+fn waiting_partitions<'a>(
+    view: &ClusterView<'a>,
+    wanted: impl Fn(&AwaitedDirectories) -> bool,
+) -> Option<(String, Vec<&'a AwaitedDirectories>)> {
+    let all = view.brokers.values().flat_map(|broker| &broker.service.awaited_directories);
+    let mut waiting = Vec::from_iter(all.filter(|(_, wait)| wanted(wait)));
+    if waiting.is_empty() {
+        return None;
+    }
+
+    waiting.sort_by_key(|(key, _)| (key.starts_with("__"), *key));
+    let partitions = some_names(&Vec::from_iter(waiting.iter().map(|(key, _)| partition_name(key))));
+    Some((partitions, waiting.into_iter().map(|(_, wait)| wait).collect()))
+}
+
+/// One problem for the partitions whose leader is on a new directory, while another replica's broker is away.
+fn awaited_brokers(view: &ClusterView<'_>) -> Option<Problem> {
+    let (partitions, waiting) = waiting_partitions(view, |wait| !wait.absent.is_empty())?;
+    let subject = |ids: BTreeSet<&i32>| match &Vec::from_iter(ids)[..] {
+        [id] => (format!("{id}"), "", "has"),
+        ids => (names(ids), "s", "have"),
+    };
+    let (new, new_plural, has_started) = subject(waiting.iter().flat_map(|wait| &wait.brokers).collect());
+    let (absent, absent_plural, has_not) = subject(waiting.iter().flat_map(|wait| &wait.absent).collect());
+
+    let text = format!(
+        "Broker{new_plural} {new} {has_started} started without the records of {partitions}. These partitions wait for \
+         broker{absent_plural} {absent}, which {has_not} not reported and may have the only copies. Start \
+         broker{absent_plural} {absent}, or accept the loss with `minikafka leader elect TOPIC -p PARTITION --type unclean`."
+    );
+    Some(Problem { cause: Cause::ReplicaOffline, node: None, text })
+}
+
 /// One problem for all partitions whose replicas are all on new directories, and one for those with only some.
 fn awaited_directories(view: &ClusterView<'_>) -> Vec<Problem> {
     let describe = |is_every_replica: bool| {
-        let all = view.brokers.values().flat_map(|broker| &broker.service.awaited_directories);
-        let mut waiting = Vec::from_iter(all.filter(|(_, it)| it.is_every_replica == is_every_replica));
-        if waiting.is_empty() {
-            return None;
-        }
-
-        waiting.sort_by_key(|(key, _)| (key.starts_with("__"), *key));
-        let partitions = some_names(&Vec::from_iter(waiting.iter().map(|(key, _)| partition_name(key))));
-        let brokers = Vec::from_iter(BTreeSet::from_iter(waiting.iter().flat_map(|(_, it)| &it.brokers)));
+        let is_wanted =
+            |wait: &AwaitedDirectories| wait.absent.is_empty() && wait.is_every_replica == is_every_replica;
+        let (partitions, waiting) = waiting_partitions(view, is_wanted)?;
+        let brokers = Vec::from_iter(BTreeSet::from_iter(waiting.iter().flat_map(|wait| &wait.brokers)));
 
         // With `--all`, an unclean election would also cut partitions whose leader is merely down.
         let election =

@@ -155,13 +155,16 @@ pub struct ServiceDiagnostics {
     pub awaited_directories: BTreeMap<String, AwaitedDirectories>,
 }
 
-/// Why a partition waits although all its brokers run.
+/// Why a partition waits although it has a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedDirectories {
     /// The brokers that have started without its log.
     pub brokers: Vec<i32>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
+    /// The brokers that are not there to report their logs. Absent up to 0.6.0.
+    #[serde(default)]
+    pub absent: Vec<i32>,
 }
 
 /// A disk operation that does not return.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_metadata::{ConfigResource, ReplicationConfig};
+use minikafka_metadata::{ConfigResource, ReplicationConfig, TRANSACTION_TOPIC};
 use minikafka_model::TopicId;
 use minikafka_model::batch::{CheckRules, Compression, CompressionType, TimestampType};
 use minikafka_model::config::keys::{self, topic};
@@ -55,10 +55,15 @@ impl TopicSettings {
         let log = values.log_config();
         let rules = values.check_rules(&log);
 
+        let is_transaction_state = image.topic_name(topic).is_some_and(|name| &**name == TRANSACTION_TOPIC);
+        let cluster_allows_unclean_elections = || {
+            image.default_replication_config(&config.defaults, Some(config.broker)).unclean_leader_election
+        };
         let straggler_ms = values.unsigned(topic::MINIKAFKA_REPLICA_STRAGGLER_MS).filter(|ms| *ms > 0);
         let replica = ReplicaConfig {
             min_insync_replicas: replication.min_insync_replicas,
             allows_unclean_elections: replication.unclean_leader_election,
+            allows_empty_start: is_transaction_state && cluster_allows_unclean_elections(),
             straggler_wait: straggler_ms.map(Duration::from_millis),
             log_append_time: rules.timestamp_type == TimestampType::LogAppendTime,
             ..config.replica.clone()

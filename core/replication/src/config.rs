@@ -12,6 +12,11 @@ pub struct ReplicaConfig {
     pub min_insync_replicas: usize,
     /// `unclean.leader.election.enable`.
     pub allows_unclean_elections: bool,
+    /// Whether the same applies if every replica that reports has started without its log. `__transaction_state`
+    /// never allows unclean elections, but has this if the cluster does: no transaction is left to protect.
+    pub allows_empty_start: bool,
+    /// `broker.session.timeout.ms`: how long a leader that accepts a loss waits for an absent broker.
+    pub session_timeout: Duration,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max: Duration,
     /// `minikafka.replica.straggler.ms`, unless it is off.
@@ -33,6 +38,8 @@ impl Default for ReplicaConfig {
         ReplicaConfig {
             min_insync_replicas: 1,
             allows_unclean_elections: false,
+            allows_empty_start: false,
+            session_timeout: Duration::from_secs(9),
             lag_time_max: Duration::from_secs(30),
             straggler_wait: None,
             fetch_backoff: Duration::from_secs(1),

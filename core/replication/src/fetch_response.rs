@@ -68,6 +68,7 @@ impl Follower {
 
         match response {
             FetchResponse::Data { records, high_watermark, log_start } => {
+                self.reported_error = None;
                 self.handle_records(replica, now, records, high_watermark, log_start, out)
             }
             FetchResponse::Diverging(divergence) => {
@@ -250,7 +251,10 @@ impl Follower {
             }
             _ => {
                 self.leader_storage_error = code == ErrorCode::KafkaStorageError;
-                out.push(event(Reason::AskedAgain));
+                // A leader that waits for other replicas refuses every fetch, perhaps for days.
+                if self.reported_error.replace(code) != Some(code) {
+                    out.push(event(Reason::AskedAgain));
+                }
                 self.back_off(replica, now)
             }
         }

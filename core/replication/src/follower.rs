@@ -104,6 +104,8 @@ pub(crate) struct Follower {
     pub(crate) leader_high_watermark: Option<Offset>,
     /// Whether the leader could not read its log for a fetch.
     pub(crate) leader_storage_error: bool,
+    /// The error that the leader has responded with since its last records, if that was reported.
+    pub(crate) reported_error: Option<ErrorCode>,
     /// The number of fetches rejected because the leader had not applied its epoch yet.
     pub(crate) early_fetches: u32,
     /// The last append lacked disk space or file descriptors.
@@ -138,6 +140,7 @@ impl Follower {
             phase: Phase::Fetching,
             leader_high_watermark: None,
             leader_storage_error: false,
+            reported_error: None,
             early_fetches: 0,
             cannot_append: false,
         }

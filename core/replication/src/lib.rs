@@ -41,6 +41,7 @@
 //! The rules are Kafka's (KIP-101, KIP-279, KIP-320, KIP-497, KIP-841, KIP-903, KIP-966). The invariants are
 //! listed in `docs/internals/invariants.md`.
 
+mod absent_brokers;
 mod available;
 mod batch_cache;
 mod config;

@@ -31,14 +31,18 @@ pub struct NewDirectories {
     pub brokers: Vec<BrokerId>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
+    /// The brokers that are not there to report. If there are any, the partition waits for them however few are new.
+    pub absent: Vec<BrokerId>,
 }
 
 /// Which partitions the operator lets go on without the previous directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReleaseScope {
+    /// None. The outcome only says whether a partition waits.
+    Nothing,
     /// Those whose replicas are all on new directories.
     AllReplicasNew,
-    /// Also those that go on with the log of another replica, which may be behind.
+    /// Also those that go on with the log of another replica, which may be behind, or without an absent broker.
     Any,
 }
 
@@ -47,6 +51,10 @@ pub enum ReleaseScope {
 pub enum Release {
     /// The most complete replica takes over with its next fetch.
     Released,
+    /// It goes on waiting, because the scope is [`ReleaseScope::Nothing`].
+    Waiting,
+    /// The leader takes no writes because its own log is damaged or incomplete, which no release changes.
+    Damaged,
     /// These followers have not reported yet, so it is unknown what their directories hold.
     Unreported(Vec<BrokerId>),
     /// A replica has kept its directory, and the scope does not cover that.
@@ -69,13 +77,16 @@ impl Replica {
     /// The new directories that keep this leader from going on.
     pub fn awaited_directories(&self) -> Option<NewDirectories> {
         let (leader, replica) = self.as_leader()?;
-        leader.awaited_directories(replica)
+        leader.describe_wait(replica)
     }
 
     /// The new directories with which this leader goes on, because the operator or the topic accepts the loss.
     pub fn accepted_directories(&self) -> Option<NewDirectories> {
         let (leader, replica) = self.as_leader()?;
-        if leader.accepts_new_directories(replica) { leader.new_directories(replica) } else { None }
+        if !leader.accepts_loss(replica) {
+            return None;
+        }
+        leader.new_directories(replica).or_else(|| leader.new_directories_and_absent_brokers(replica))
     }
 
     /// Stops waiting for the previous directories. Returns `None` if this replica does not wait for any.
@@ -92,15 +103,26 @@ impl Leader {
     pub(crate) fn awaited_directories(&self, replica: &ReplicaState) -> Option<NewDirectories> {
         seeded_bug!(replica.config, NewLogsTakeOver => return None);
         let has_successor = !self.isr.is_alone();
-        if has_successor || self.accepts_new_directories(replica) {
-            None
-        } else {
-            self.new_directories(replica)
-        }
+        if has_successor || self.accepts_loss(replica) { None } else { self.new_directories(replica) }
     }
 
-    fn accepts_new_directories(&self, replica: &ReplicaState) -> bool {
-        self.is_released || replica.config.allows_unclean_elections
+    /// Like [`Leader::awaited_directories`], for the operator: a leader without its log also waits for absent brokers.
+    pub(crate) fn describe_wait(&self, replica: &ReplicaState) -> Option<NewDirectories> {
+        if !self.isr.is_alone() || self.accepts_loss(replica) {
+            return None;
+        }
+        self.awaited_directories(replica).or_else(|| self.new_directories_and_absent_brokers(replica))
+    }
+
+    fn new_directories_and_absent_brokers(&self, replica: &ReplicaState) -> Option<NewDirectories> {
+        let absent = self.absent_followers(replica);
+        // A former directory has an explanation of its own.
+        if !replica.is_new || !replica.lacks_log() || absent.is_empty() {
+            return None;
+        }
+        let mut brokers = self.brokers_with_new_logs(replica);
+        brokers.retain(|id| !absent.contains(id));
+        Some(NewDirectories { brokers, is_every_replica: false, absent })
     }
 
     /// The new logs, if only their number stands between this leader and the end of its succession.
@@ -124,7 +146,11 @@ impl Leader {
         let too_many = if may_be_replaced_disk || replica.effective_min_isr() > 1 { 2 } else { 1 };
         seeded_bug!(replica.config, FirstReturnedDirectoryTakesOver => let too_many = replica.replicas.len());
         let is_every_replica = brokers.len() == replica.replicas.len();
-        (brokers.len() >= too_many).then_some(NewDirectories { brokers, is_every_replica })
+        (brokers.len() >= too_many).then_some(NewDirectories {
+            brokers,
+            is_every_replica,
+            absent: Vec::new(),
+        })
     }
 
     /// Notes whether a follower's log is new.
@@ -148,14 +174,30 @@ impl Leader {
     }
 
     fn give_up_directories(&mut self, replica: &ReplicaState, scope: ReleaseScope) -> Option<Release> {
-        let unreported = self.unreported_followers();
-        if replica.is_new && replica.is_read_only() && self.isr.is_alone() && !unreported.is_empty() {
-            return Some(Release::Unreported(unreported));
+        if !self.isr.is_alone() {
+            return None;
         }
+        let awaited = self.awaited_directories(replica);
+        let awaits_absent = replica.awaits_every_follower() && !self.absent_followers(replica).is_empty();
+        let waits = awaited.is_some() || awaits_absent;
 
-        let new = self.awaited_directories(replica)?;
-        if scope == ReleaseScope::AllReplicasNew && !new.is_every_replica {
-            return Some(Release::OutOfScope(new));
+        match scope {
+            ReleaseScope::Nothing if waits => return Some(Release::Waiting),
+            // Until its successor has fetched, a partition that was released still has no working leader.
+            ReleaseScope::Any if waits || (self.is_released && replica.is_read_only()) => {}
+            ReleaseScope::Nothing | ReleaseScope::Any => {
+                return replica.is_read_only().then_some(Release::Damaged);
+            }
+            ReleaseScope::AllReplicasNew => {
+                let unreported = self.unreported_followers();
+                if replica.is_new && replica.is_read_only() && !unreported.is_empty() {
+                    return Some(Release::Unreported(unreported));
+                }
+                let new = awaited?;
+                if !new.is_every_replica {
+                    return Some(Release::OutOfScope(new));
+                }
+            }
         }
         self.is_released = true;
         Some(Release::Released)
@@ -165,19 +207,38 @@ impl Leader {
 impl NewDirectories {
     /// The brokers in a sentence, as `broker 3` or `brokers 1, 2 and 3`.
     pub fn names(&self) -> String {
-        let mut ids = Vec::from_iter(self.brokers.iter().map(BrokerId::to_string));
-        let last = ids.pop().unwrap_or_default();
-        if ids.is_empty() {
-            format!("broker {last}")
+        names(&self.brokers)
+    }
+
+    /// What the partition goes on without, if the loss is accepted.
+    pub fn describe_loss(&self) -> String {
+        let directories = format!("the previous data directories of {}", self.names());
+        if self.absent.is_empty() {
+            directories
         } else {
-            format!("brokers {} and {last}", ids.join(", "))
+            format!("{directories}, or on {}", names(&self.absent))
         }
     }
+}
+
+fn names(brokers: &[BrokerId]) -> String {
+    let mut ids = Vec::from_iter(brokers.iter().map(BrokerId::to_string));
+    let last = ids.pop().unwrap_or_default();
+    if ids.is_empty() { format!("broker {last}") } else { format!("brokers {} and {last}", ids.join(", ")) }
 }
 
 /// Says why the partition waits, and the two ways out.
 impl fmt::Display for NewDirectories {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.absent.is_empty() {
+            return write!(
+                f,
+                "this broker has started on a new data directory, so the partition waits for {}, which may have the \
+                 only copies of committed records. To go on without those, run `minikafka leader elect TOPIC -p \
+                 PARTITION --type unclean`",
+                names(&self.absent)
+            );
+        }
         if let [broker] = self.brokers[..] {
             return write!(
                 f,

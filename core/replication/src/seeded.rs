@@ -68,6 +68,8 @@ pub enum SeededBug {
     NotCoordinatorWhileAwaitingFollowers,
     /// An older copy serves consumers as a follower.
     OlderCopyServesAsFollower,
+    /// A leader that accepts a loss still waits for every follower to report.
+    AbsentBrokerAwaitedForever,
     /// An older copy is trusted because it is the last member of the ISR.
     OlderCopyTrustedInIsr,
     /// An older copy is continued with compacted records.

@@ -127,7 +127,7 @@ impl ReplicaStatus {
         self.role = RoleName::Leader;
         self.waiting_writes = leader.purgatory.len();
         self.no_room.clone_from(&leader.disk_full);
-        self.awaited_directories = leader.awaited_directories(replica);
+        self.awaited_directories = leader.describe_wait(replica);
         let lacks_log = replica.is_new && replica.is_read_only();
         if let Some(new) = &self.awaited_directories {
             self.offline_reason = Some(new.to_string());

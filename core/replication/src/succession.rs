@@ -21,6 +21,8 @@
 //!
 //! A log in a former directory waits without a limit, and meanwhile serves what it knows to be committed.
 //!
+//! A leader that accepts a loss waits for no absent broker longer than one session (`absent_brokers.rs`).
+//!
 //! No succession ends while too many replicas are on new directories (`new_directories.rs`).
 //!
 //! Only epochs with records count, because opening a log drops the others.
@@ -46,8 +48,8 @@ impl Replica {
     /// Whether this leader has waited long enough for a follower with more records than its shortened log.
     pub fn has_most_complete_log(&self, now: Mono) -> bool {
         let Some((leader, replica)) = self.as_leader() else { return false };
-        let follower_has_more = leader.reported_ends.values().any(|end| replica.yields_to(*end));
-        let all_have_reported = leader.unreported_followers().is_empty();
+        let follower_has_more = leader.counted_reports(replica, now).any(|end| replica.yields_to(end));
+        let all_have_reported = !leader.awaits_reports(replica, now);
         let has_no_time_limit = replica.severity() == Some(Severity::Superseded);
         seeded_bug!(replica.config, FormerDirectoryStopsWaiting => let has_no_time_limit = false);
         if has_no_time_limit {
@@ -68,6 +70,7 @@ impl Replica {
 
     /// Lets a leader in a former directory give up on the followers that do not report within
     /// `FOLLOWER_WAIT`. It still yields to one that does, so no more is lost than necessary.
+    #[deprecated(note = "a leader that accepts a loss limits its wait by itself")]
     pub fn limit_wait_for_followers(&mut self, now: Mono, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, _| {
             if let Some(damage) = &mut replica.damage
@@ -157,8 +160,8 @@ impl Leader {
         self.record_new_log(replica, fetch.broker, fetch.is_new);
 
         let is_successor = self.isr.is_alone()
-            && self.has_waited_for_reports(now, severity)
-            && !self.reported_ends.values().any(|other| other.is_newer_than(reported))
+            && self.has_waited_for_reports(replica, now, severity)
+            && !self.counted_reports(replica, now).any(|other| other.is_newer_than(reported))
             && replica.can_be_replaced_by(reported, severity)
             && self.awaited_directories(replica).is_none();
         if is_successor {
@@ -176,11 +179,10 @@ impl Leader {
     }
 
     /// A follower that has not reported may have the newest log. Only a leader that would otherwise go on
-    /// with its own log gives up on it.
-    fn has_waited_for_reports(&self, now: Mono, severity: Severity) -> bool {
-        let all_have_reported = self.unreported_followers().is_empty();
+    /// with its own log, or that accepts a loss, gives up on it.
+    fn has_waited_for_reports(&self, replica: &ReplicaState, now: Mono, severity: Severity) -> bool {
         let wait_is_over = now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
-        all_have_reported || (severity.awaits_followers_briefly() && wait_is_over)
+        !self.awaits_reports(replica, now) || (severity.awaits_followers_briefly() && wait_is_over)
     }
 
     /// A follower under repair has set aside committed records that this log lacks. Without the repair it

@@ -12,6 +12,7 @@ from deployment import await_log, mount, unmount
 from runner import minikafka
 
 COORDINATOR_LOAD_IN_PROGRESS, STORAGE_ERROR, OFFSET_NOT_AVAILABLE = 14, 56, 78
+ELIGIBLE_LEADERS_NOT_AVAILABLE = 83
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 VALUES = [b"%d" % n for n in range(300)]
 RECORDS = list(enumerate(VALUES))
@@ -193,8 +194,6 @@ def test_an_unclean_election_of_a_former_directory_cuts_no_running_replica(c, ha
     start(broker)
     start(c.brokers[2])
     assert elect(broker, "t", unclean=True) == 0
-    blocked(c, "t", 3)
-    assert configure(broker, TOPIC, "t", unclean_leader_election_enable="true")[0] == 0
     assert read_all(c.bootstrap, "t") == RECORDS
 
 
@@ -246,6 +245,8 @@ def test_a_truncation_after_an_unclean_election_is_reported_although_the_checkpo
     wait("it leads", lambda: c.partition("t")["leader"] == 2)
     start(c.brokers[1])
     wait("it is explained", lambda: "Broker 1 may have lost committed records of t-0" in explain(c, "t"))
+    [tail] = wait("the tail is kept", lambda: list(c.brokers[1].data.glob("t-0/*.torn")))
+    assert "unconfirmed" not in tail.name, "only the operator may delete it"
 
 
 @pytest.mark.mostly_slow
@@ -269,5 +270,7 @@ def test_a_leader_that_has_lost_records_does_not_call_its_end_the_end(c, intact)
     start(c.brokers[1])
     blocked(c, "t", 3)
     assert_readable_without_an_end(c, intact)
+    if intact:
+        assert elect(leader, "t", unclean=True) == ELIGIBLE_LEADERS_NOT_AVAILABLE
     start(c.brokers[2])
     assert read_all(c.bootstrap, "t") == RECORDS

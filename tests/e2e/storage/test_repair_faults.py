@@ -1,6 +1,7 @@
 """A repair never leaves a partition with less than doing nothing would, whatever else fails meanwhile."""
 
 import shutil
+import time
 
 import cluster as lab
 import disk_faults
@@ -208,7 +209,10 @@ def test_a_damaged_leader_does_not_resign_to_a_new_replica_where_unclean_electio
     bad = damage(c, topic, 1, 1)
     reassign(c, topic, [1, 2])
     blocked(c, topic, 1)
-    wait("the new replica is stuck", lambda: kinds(c, topic, 2).count("fetch_error") > 3)
+    wait("the new replica is stuck", lambda: "fetch_error" in kinds(c, topic, 2))
+    wait("it has copied what is intact", lambda: c.state(topic, 0, 2)["log_end_offset"] >= bad.start)
+    # Several fetches and repair checks pass, any of which could make the leader resign.
+    time.sleep(3)
     assert c.state(topic, 0, 2)["log_end_offset"] == bad.start
     assert c.partition(topic)["leader"] == 1
     assert write(node, topic) == (0, END)

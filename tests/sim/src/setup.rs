@@ -145,6 +145,7 @@ impl Setup {
             deployed_quorum_timers: Timers::default(),
             config: ReplicaConfig {
                 min_insync_replicas: MIN_INSYNC_REPLICAS,
+                session_timeout: SESSION,
                 lag_time_max: ms(1500),
                 straggler_wait: (seed % 19 >= 15).then_some(Setup::STRAGGLER_WAIT),
                 fetch_backoff: ms(150),

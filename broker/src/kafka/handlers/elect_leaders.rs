@@ -11,7 +11,9 @@ use minikafka_wire::elect_leaders::{
 };
 
 use super::outcome::{ApiError, api_error, of_item};
+use super::waiting_partitions;
 use crate::controller_link::Forwarder;
+use crate::explain::Explainer;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -22,6 +24,7 @@ pub(crate) async fn handle(
     request: ElectLeadersRequest,
     image: Arc<Image>,
     forwarder: Forwarder,
+    explainer: Explainer,
 ) -> ElectLeadersResponse {
     let wanted = request.topic_partitions;
     if wanted.as_ref().is_some_and(Vec::is_empty) {
@@ -43,6 +46,11 @@ pub(crate) async fn handle(
         }),
         Err(error) => return refused(wanted, &api_error(&error)),
     }
+
+    if request.election_type == UNCLEAN {
+        add_waiting_partitions(&explainer, wanted.is_some(), &mut results).await;
+    }
+
     let wanted = wanted.unwrap_or_else(|| {
         let mut all: BTreeMap<String, Vec<i32>> =
             image.topics_by_name().map(|topic| (topic.name.to_string(), Vec::new())).collect();
@@ -56,6 +64,28 @@ pub(crate) async fn handle(
     ElectLeadersResponse {
         replica_election_results: each(wanted, outcome),
         ..ElectLeadersResponse::default()
+    }
+}
+
+/// Corrects the controller's outcomes for the partitions that have a leader by now, but wait.
+async fn add_waiting_partitions(
+    broker: &Explainer,
+    are_named: bool,
+    results: &mut BTreeMap<(String, i32), VecDeque<ApiError>>,
+) {
+    let has = |outcomes: &VecDeque<ApiError>, wanted| outcomes.iter().any(|(code, _)| *code == wanted);
+    let with_leader =
+        results.iter().filter(|(_, it)| has(it, ErrorCode::None) || has(it, ErrorCode::ElectionNotNeeded));
+    let with_leader = Vec::from_iter(with_leader.map(|(name, _)| name.clone()));
+    broker.metadata.until_led(&with_leader).await;
+
+    for (name, outcome) in waiting_partitions::elect(broker, are_named.then_some(with_leader)).await {
+        let outcomes = results.entry(name).or_default();
+        let was_elected = has(outcomes, ErrorCode::None);
+        if !was_elected {
+            // A request may name a partition several times.
+            *outcomes = vec![outcome; outcomes.len().max(1)].into();
+        }
     }
 }
 

@@ -49,3 +49,4 @@ pub(crate) mod transaction_admin;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod update_features;
+mod waiting_partitions;

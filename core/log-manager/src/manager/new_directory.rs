@@ -3,7 +3,8 @@
 //! Each replicated log is marked as *new* until it is in sync. The leader of a partition with too many new logs waits
 //! for the previous directories (`new_directories.rs` in `minikafka_replication`), until the operator *releases* it.
 //!
-//! The marks outlast a restart. A partition that never had records waits too, because no node can tell that.
+//! The marks outlast a restart, and lapse when a copy of the previous directory brings its id back.
+//! A partition that never had records waits too, because no node can tell that.
 //! A leader that has seen several new logs at once remembers that only in memory, so a restart on its new
 //! directory ends its wait for the last previous directory.
 
@@ -57,6 +58,25 @@ impl<H: Clone> LogManager<H> {
         outcomes.collect()
     }
 
+    /// Gives a leader whose log is missing an empty one, because no follower is left that could take over.
+    pub(super) fn start_empty(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, hosted: &Hosted<H>) {
+        let at = hosted.at;
+        let reason = "the log starts empty, because this broker lacks it and no other replica has reported";
+        rt.emit(LogEvent::records_lost(&hosted.topic, at, reason.to_owned()));
+        self.repaired(rt, hosted, reason);
+
+        // These doubts would make the new log wait for the same brokers again.
+        logs.superseded.retain(|other| *other != at);
+        logs.unverified.remove(&at);
+        if let Some(older_copies) = &mut logs.older_copies {
+            older_copies.remove(&at);
+        }
+
+        drop(hosted.take_log(rt));
+        self.open_logs(rt, logs, vec![(at, Source::New)]);
+        logs.assign_roles(rt, [&at]);
+    }
+
     /// Unmarks the new logs that are in sync. One that is unopened has no replica to ask.
     pub(super) fn forget_synced_new_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         let is_new = |hosted: &Hosted<H>| {
@@ -93,10 +113,7 @@ impl<H: Clone> LogManager<H> {
             return false;
         };
 
-        let reason = format!(
-            "the partition goes on without any records in the previous data directories of {}",
-            new.names()
-        );
+        let reason = format!("the partition goes on without any records in {}", new.describe_loss());
         if self.set_reason(rt, hosted.at, RepairStage::Resigning, &reason) {
             rt.emit(LogEvent::records_lost(&hosted.topic, hosted.at, reason));
         }

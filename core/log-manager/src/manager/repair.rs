@@ -208,6 +208,17 @@ impl<H: Clone> LogManager<H> {
 
         seeded_bug!(self.config, ResignsWithoutSuccessor => self.resign(rt, hosted.at, state));
         let now = rt.now().mono;
+        if rt.update(&hosted.handle, |replica, _| replica.awaits_absent_brokers_briefly(now)) {
+            return State::AwaitingAbsentBrokers;
+        }
+        // Files that are there, however damaged, are only ever given up by the operator.
+        let lacks_files = || {
+            matches!(self.store.exists(&self.store.path_of(&hosted.topic, hosted.at.partition)), Ok(false))
+        };
+        if rt.update(&hosted.handle, |replica, _| replica.is_left_without_log(now)) && lacks_files() {
+            return State::LeftWithoutLog;
+        }
+
         let has_most_complete_log =
             rt.update(&hosted.handle, |replica, _| replica.has_most_complete_log(now));
         State::Irreplaceable { damage, severity: hosted.severity(rt), has_most_complete_log }
@@ -262,10 +273,7 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<(), LogError> {
         match step {
             Step::AwaitResources | Step::AwaitFollowers => {}
-            Step::LimitWait => {
-                let now = rt.now().mono;
-                rt.update(&hosted.handle, |replica, out| replica.limit_wait_for_followers(now, out));
-            }
+            Step::StartEmpty => self.start_empty(rt, logs, hosted),
             Step::LeaveIsr => self.resign(rt, hosted.at, state),
             Step::AwaitSuccessor { damage } => self.await_successor(rt, logs, hosted, &damage),
             Step::Resign { damage } => {

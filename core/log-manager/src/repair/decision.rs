@@ -20,6 +20,10 @@ pub(crate) enum State<'a> {
     Unopened { has_successor: bool },
     /// It is damaged, can be elected, and has no successor.
     Irreplaceable { damage: String, severity: Option<Severity>, has_most_complete_log: bool },
+    /// It leads without its log or in a former directory, accepts a loss, and gives absent brokers one session.
+    AwaitingAbsentBrokers,
+    /// That session is over, and it leads without a log and without any follower that could take over.
+    LeftWithoutLog,
     /// It is damaged, can be elected, and has a successor.
     Replaceable { damage: String },
     /// It is damaged, and the committed metadata shows that it cannot be elected.
@@ -65,8 +69,8 @@ pub(crate) enum Step {
     LeaveIsr,
     /// Waits for the followers to report whether they have more records.
     AwaitFollowers,
-    /// Waits only a few more seconds for that, because the topic accepts a loss.
-    LimitWait,
+    /// Creates the log that it lacks, and leads with that.
+    StartEmpty,
     /// Reports the repair as blocked, unless the log start has passed the damage.
     AwaitSuccessor { damage: String },
     /// Asks the controller to make the replica unelectable.
@@ -171,12 +175,15 @@ pub(crate) fn decide(state: State<'_>, context: Context) -> Step {
                 Step::AcceptLogEnd(Ending::NoReplicaHasMore)
             }
             Some(Severity::Shortened | Severity::Outdated) => Step::AwaitFollowers,
-            Some(Severity::Superseded) if context.unclean_elections => Step::LimitWait,
+            // A follower has reported a newer log, and takes over with its next fetch.
+            Some(Severity::Superseded) if context.unclean_elections => Step::AwaitFollowers,
             Some(Severity::Restored) if context.unclean_elections => {
                 Step::AcceptLogEnd(Ending::UncleanElectionsAllowed)
             }
             _ => Step::AwaitSuccessor { damage },
         },
+        State::AwaitingAbsentBrokers => Step::AwaitFollowers,
+        State::LeftWithoutLog => Step::StartEmpty,
         State::Replaceable { damage } => Step::Resign { damage },
         State::Unelectable {
             severity: Some(Severity::Shortened | Severity::Outdated | Severity::Superseded),

@@ -24,6 +24,9 @@ pub enum BrokerQuery {
     Logs { topics: Option<Vec<String>>, with_segments: bool },
     /// Returns for each position the offset of the next record, the last stable offset if there is none, or null.
     NextRecords(Vec<LogPosition>),
+    /// Returns a [`ReleasedPartition`](crate::release::ReleasedPartition) for each of these that waits for previous
+    /// directories or an absent broker. With `releases`, it ends those waits. Unknown up to 0.6.0.
+    Waiting { partitions: Vec<(String, i32)>, releases: bool },
 }
 
 /// A node's state together with its version and failing addresses, which releases up to 0.2.0 omit.

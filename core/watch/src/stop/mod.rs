@@ -11,7 +11,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_explain::NodeReport;
+use minikafka_explain::{AwaitedDirectories, NodeReport};
 
 use crate::{Metadata, Partition, majority};
 pub use lease::{LeaseRequest, StopLeases};
@@ -83,9 +83,10 @@ fn partition_risks(node: i32, nodes: &Nodes<'_>, partitions: &[Partition]) -> Ve
     for partition in partitions.iter().filter(|it| it.leader.is_some() && it.replicas.contains(&node)) {
         let name = || format!("{}-{}", partition.topic, partition.partition);
 
-        // The brokers on new directories must stop to get their disks back. Any other may have the last copy.
-        if let Some(new) = nodes.awaited_directories(partition) {
-            if !new.contains(&node) {
+        // The brokers on new directories must stop to get their disks back. Any other may have the last copy,
+        // but one that does not report helps nobody by running.
+        if let Some(AwaitedDirectories { brokers: new, absent, .. }) = nodes.awaited_directories(partition) {
+            if !new.contains(&node) && !absent.contains(&node) {
                 let (names, because) = groups.entry((false, RiskKind::Leader)).or_default();
                 names.push(name());
                 because.extend(new.iter().map(|id| format!("broker {id} is on a new data directory")));

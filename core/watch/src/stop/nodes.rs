@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_explain::{BrokerDiagnostics, ControllerDiagnostics, Node, NodeReport, StopLease};
+use minikafka_explain::{
+    AwaitedDirectories, BrokerDiagnostics, ControllerDiagnostics, Node, NodeReport, StopLease,
+};
 
 use crate::{Partition, partition_key};
 
@@ -144,12 +146,10 @@ impl<'a> Nodes<'a> {
         configured.fold(partition.min_isr, usize::max).min(partition.replicas.len())
     }
 
-    /// The brokers on new directories, if the partition waits for their previous ones.
-    pub(super) fn awaited_directories(&self, partition: &Partition) -> Option<&'a [i32]> {
+    /// Why the partition waits, if it does so for previous directories.
+    pub(super) fn awaited_directories(&self, partition: &Partition) -> Option<&'a AwaitedDirectories> {
         let leader = self.brokers.get(&partition.leader?)?;
-        let awaited =
-            leader.service.awaited_directories.get(&partition_key(&partition.topic, partition.partition))?;
-        Some(&awaited.brokers)
+        leader.service.awaited_directories.get(&partition_key(&partition.topic, partition.partition))
     }
 
     fn hosts(&self, partition: &Partition) -> impl Iterator<Item = &'a BrokerDiagnostics> {

@@ -10,12 +10,13 @@
 //! Even then the records must be set aside. The operator may also give up the right directories for good.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_replication::{Release, ReleaseScope};
 use minikafka_storage::SimDisk;
 
-use super::{Action, Injector, POLL_INTERVAL};
+use super::{Action, Injector, POLL_INTERVAL, copy_files};
 use crate::checker::allows_unclean_elections;
 use crate::client::Client;
 use crate::context::{Checked, Input, Timer};
@@ -209,11 +210,27 @@ impl Injector {
         while !mistakes.is_empty() {
             let id = self.stop_when_safe(&self.cx.shuffled(mistakes.keys().copied()))?;
             let mut mistake = mistakes.remove(&id).expect("it is listed");
+            if mistake.slip == Slip::Empty && self.cx.chance(40) {
+                self.copy_into_new_directory(id, &mut mistake);
+            }
             self.swap_disk(id, &mut mistake)?;
             self.excuse_losses(&mut holders, &mistakes);
             self.start_again(id)?;
         }
         Ok(())
+    }
+
+    /// Corrects the mistake with `cp -a RIGHT/. NEW`, so that the files of the empty start stay. That is safe only
+    /// while the new directory has no records, which would be mixed with the others.
+    fn copy_into_new_directory(&mut self, id: BrokerId, mistake: &mut Mistake) {
+        let merged = self.cluster.machine(Node::Broker(id)).disk.copy();
+        let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "log");
+        if merged.files().iter().any(|(path, size)| is_segment(path) && *size > 0) {
+            return;
+        }
+        self.cx.log(format_args!("--- broker {id} gets its files copied into its new directory"));
+        copy_files(&mistake.spare, &merged);
+        mistake.spare = merged;
     }
 
     /// Applies the exceptions to the directories that are mounted now. A partition that need not wait any longer

@@ -46,6 +46,7 @@ use crate::message::Node;
 use crate::setup::{Power, ms};
 pub(crate) use older_copy::{Removed, Replacement};
 pub use slowness::Slowness;
+pub(crate) use two_pass_copy::copy_files;
 
 const POLL_INTERVAL: Duration = ms(200);
 

@@ -42,6 +42,13 @@ fn served(log: &Log) -> Result<Served, LogError> {
     Ok(Served { start, end, batches: batches.into(), aborted })
 }
 
+/// Runs `cp -a FROM/. TO`.
+pub(crate) fn copy_files(from: &SimDisk, to: &SimDisk) {
+    for (path, _) in from.files() {
+        to.put(&path, &from.content(&path).expect("it is listed"));
+    }
+}
+
 /// Opens the logs on a copy of a broker's disk.
 fn open_logs(id: BrokerId, disk: &SimDisk, now: WallMs) -> Checked<BTreeMap<String, Checked<Served>>> {
     let disk: Arc<dyn Disk> = Arc::new(disk.copy());
@@ -115,9 +122,7 @@ impl Injector {
         self.cx.log(format_args!("--- {node:?} moves to a copy that was made in two passes"));
         let copy = first_pass.copy();
         let original = std::mem::replace(&mut self.cluster.machine(node).disk, copy.clone());
-        for (path, _) in original.files() {
-            copy.put(&path, &original.content(&path).expect("it is listed"));
-        }
+        copy_files(&original, &copy);
 
         let Node::Broker(id) = node else { return Ok(()) };
         let marker = Path::new(DATA_DIR).join(CLEAN_SHUTDOWN_FILE);

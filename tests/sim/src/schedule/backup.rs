@@ -8,7 +8,7 @@ use minikafka_storage::{CLEAN_SHUTDOWN_FILE, CleanShutdown, REPLICATION_CHECKPOI
 
 use super::{ControllerBackup, Run, StepResult};
 use crate::admin::ARCHIVE;
-use crate::faults::{Removed, Replacement};
+use crate::faults::{Removed, Replacement, copy_files};
 use crate::message::Node;
 use crate::setup::DATA_DIR;
 
@@ -36,6 +36,16 @@ impl Run {
     pub fn copy_again(&mut self, broker: i32, first_pass: &Backup) -> StepResult {
         self.begin(format_args!("copy the directory of {broker} again"));
         self.injector.finish_copy(Node::Broker(BrokerId(broker)), &first_pass.0)
+    }
+
+    /// Runs `cp -a BACKUP/. DIR` on a stopped broker, which leaves the files that the backup lacks.
+    #[track_caller]
+    pub fn copy_over(&mut self, broker: i32, backup: &Backup) -> StepResult {
+        self.begin(format_args!("copy a backup over the directory of {broker}"));
+        let merged = self.disk(broker).copy();
+        copy_files(&backup.0, &merged);
+        let replacement = Replacement { removed: Removed::Everything, copy: Some(merged) };
+        self.injector.replace_files(BrokerId(broker), &replacement)
     }
 
     /// Gives a stopped broker another disk, or an empty one, and returns the one that it had.

@@ -1,6 +1,7 @@
 //! Tests of the simulator, in one binary.
 
 mod former_directories;
+mod ordinary_procedures;
 mod restores;
 mod schedule_failures;
 mod schedules;

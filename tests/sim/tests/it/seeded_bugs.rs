@@ -3,7 +3,7 @@
 use minikafka_sim::schedule::Schedule;
 use minikafka_sim::{Bug, Fault, Runs, Setup, World};
 
-use crate::{former_directories, restores, schedules, stalls, wrong_directories};
+use crate::{former_directories, ordinary_procedures, restores, schedules, stalls, wrong_directories};
 
 const MAX_SEEDS: u64 = 1000;
 
@@ -108,6 +108,11 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (LogManager::SupersededLogsNotSaved, former_directories::crash_while_waiting(), STALE_READ),
         (LogManager::UnfencedBeforeMarkIsSaved, former_directories::unsaved_mark(), STALE_READ),
         (LogManager::NewLogsNotSaved, wrong_directories::restart_without_volumes(), LOSS),
+        (
+            LogManager::MarksOutliveTheirDirectory,
+            ordinary_procedures::data_copied_back(0),
+            "until all replicas have",
+        ),
         (LogManager::OutdatedDirectoryTrusted, wrong_directories::outdated_copy(), LOSS),
         (LogManager::OutdatedDirectoryForgotten, wrong_directories::outdated_copy_started_twice(), LOSS),
         (LogManager::UnassignedLogsRemembered, wrong_directories::lost_log_assigned_again(), "no damage"),
@@ -136,6 +141,11 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (Replication::NewLogsTakeOver, wrong_directories::all_volumes_missing([1, 2, 3]), LOSS),
         (Replication::FirstReturnedDirectoryTakesOver, wrong_directories::stale_volume_returns_first(), LOSS),
         (Replication::LastNewLogTakenForReplacedDisk, wrong_directories::only_copy_returns_last(), LOSS),
+        (
+            Replication::AbsentBrokerAwaitedForever,
+            ordinary_procedures::absent_broker(&[1, 2]),
+            "until a leader takes",
+        ),
         (Replication::OldTailCommitted, former_directories::late_follower("1"), STALE_READ),
         (Replication::OlderCopyComparedByLength, restores::restored_tail(), STALE_READ),
         (Replication::ReadWhileAwaitingFollowers, restores::restored_tail(), STALE_READ),

@@ -10,7 +10,7 @@ use minikafka_sim::schedule::{Backup, CONTROLLER, Run, Schedule, StepResult};
 use crate::schedules::THREE_BROKERS;
 
 /// Longer than any wait that has a limit.
-const LONG: Duration = Duration::from_secs(12);
+pub(crate) const LONG: Duration = Duration::from_secs(12);
 
 type Volumes = BTreeMap<i32, Backup>;
 
@@ -28,7 +28,7 @@ fn leave_broker_3_behind(run: &mut Run) -> StepResult {
 }
 
 /// Starts all brokers, and these without their volumes.
-fn start_without(run: &mut Run, brokers: &[i32]) -> Result<Volumes, String> {
+pub(crate) fn start_without(run: &mut Run, brokers: &[i32]) -> Result<Volumes, String> {
     run.be_careless();
     let mut volumes = Volumes::new();
     for broker in brokers {
@@ -50,7 +50,7 @@ fn let_time_pass(run: &mut Run) -> StepResult {
     run.expect_for(LONG, "time passes", |_| true)
 }
 
-fn await_recovery(run: &mut Run, end: i64) -> StepResult {
+pub(crate) fn await_recovery(run: &mut Run, end: i64) -> StepResult {
     run.until("all replicas have the records", |it| {
         it.isr() == [1, 2, 3] && (1..=3).all(|broker| it.log_end(broker) == Some(end))
     })

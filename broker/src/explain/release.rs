@@ -1,0 +1,58 @@
+//! Ends the waits of this broker's leaders for previous data directories and absent brokers.
+
+use minikafka_explain::some_names;
+use minikafka_model::TopicPartition;
+use minikafka_replication::{Release, ReleaseScope};
+use minikafka_watch::release::ReleasedPartition;
+
+use super::Explainer;
+
+impl Explainer {
+    /// Returns the outcome for each selected partition that waits. `is_selected` takes a topic and a partition index.
+    pub(crate) fn release(
+        &self,
+        scope: ReleaseScope,
+        is_selected: impl Fn(&str, i32) -> bool,
+    ) -> Vec<ReleasedPartition> {
+        let image = self.metadata.image();
+        let is_selected = |at: TopicPartition| {
+            image.topic_name(at.topic).is_some_and(|topic| is_selected(topic, at.partition.0))
+        };
+
+        let outcomes = self.logs.release(&*self.replicas, scope, is_selected);
+        let described = outcomes.into_iter().filter_map(|(at, release)| {
+            Some(ReleasedPartition {
+                topic: image.topic_name(at.topic)?.to_string(),
+                partition: at.partition.0,
+                is_retriable: matches!(release, Release::Unreported(_)),
+                refusal: refusal(release),
+            })
+        });
+        described.collect()
+    }
+}
+
+fn refusal(release: Release) -> Option<String> {
+    match release {
+        Release::Released => None,
+        Release::Waiting => Some(
+            "it waits for brokers or data directories that may have its records (see `minikafka explain`); to go on \
+             without them, name it in the election"
+                .to_owned(),
+        ),
+        Release::Damaged => Some(
+            "its leader takes no writes, because its log is damaged or incomplete, and no election replaces a leader \
+             that runs; see `minikafka explain`"
+                .to_owned(),
+        ),
+        Release::Unreported(brokers) => Some(format!(
+            "its replica on broker {} has not reported, and may have records; start that broker, or go on without \
+             it by `--type unclean`",
+            some_names(&brokers)
+        )),
+        Release::OutOfScope(new) => Some(format!(
+            "only {} are on new data directories; `--type unclean` goes on with the most complete replica",
+            new.names()
+        )),
+    }
+}

@@ -1,0 +1,119 @@
+"""A partition that waits for previous directories or an absent broker says so, and an unclean election ends the wait."""
+
+import shutil
+import time
+
+import pytest
+from clients import ask, elect, produce_all, read_all
+from cluster import LAB, Cluster
+from damaged_logs import blocked, kinds, start, wait, write
+from deployment import mount, unmount
+from runner import minikafka
+
+STORAGE_ERROR, ELIGIBLE_LEADERS_NOT_AVAILABLE, ELECTION_NOT_NEEDED = 56, 83, 84
+VALUES = [b"%d" % n for n in range(100)]
+CONFIG = {"auto.leader.rebalance.enable": "false", "replica.fetch.backoff.ms": 50}
+UNCLEAN = 1
+
+
+@pytest.fixture
+def c():
+    with Cluster("--controllers=1", timers=LAB, config=CONFIG) as cluster:
+        fill(cluster)
+        yield cluster
+
+
+def fill(c):
+    for topic in ("t", "other"):
+        c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
+        assert not any(error for _, error, _ in produce_all(c.bootstrap, topic, VALUES))
+
+
+def start_without_volumes(c, returning=(1, 2, 3)):
+    """Broker 1 leads afterwards, unless broker 2 stays away and so eligible. Returns the volumes of the returning brokers."""
+    for id in (3, 2, 1):
+        c.brokers[id].stop()
+    volumes = {id: unmount(c.brokers[id]) for id in returning}
+    for id in returning:
+        start(c.brokers[id])
+    if 2 in returning:
+        blocked(c, "t", 1)
+        blocked(c, "other", 1)
+    return volumes
+
+
+def explain(c, *words):
+    return " ".join(minikafka("explain", *words, bootstrap=c.bootstrap, code=None).stdout.split())
+
+
+def elect_all(node):
+    response = ask(
+        node, "ElectLeaders", 2, {"ElectionType": UNCLEAN, "TopicPartitions": None, "TimeoutMs": 10000}
+    )
+    topics = response["ReplicaElectionResults"]
+    return {topic["Topic"]: it["ErrorCode"] for topic in topics for it in topic["PartitionResult"]}
+
+
+def test_a_stock_election_releases_only_what_it_names_and_the_volumes_can_still_return(c):
+    volumes = start_without_volumes(c)
+    wait("all have reported", lambda: "Brokers 1, 2 and 3 have started on new" in explain(c, "--cluster"))
+    c.create("healthy", [[1, 2, 3]])
+
+    # Broker 2 leads nothing, so it has to ask broker 1.
+    assert elect_all(c.brokers[2]) == dict.fromkeys(("t", "other"), ELIGIBLE_LEADERS_NOT_AVAILABLE)
+    assert elect(c.brokers[2], "healthy", unclean=True) == ELECTION_NOT_NEEDED
+    assert elect(c.brokers[2], "other", unclean=True) == 0
+    assert produce_all(c.bootstrap, "other", [b"new"]) == [(b"new", None, 0)]
+    assert write(c.brokers[1], "t")[0] == STORAGE_ERROR
+
+    for id, volume in volumes.items():
+        minikafka(f"wait safe-to-stop {id} --timeout 60s", bootstrap=c.bootstrap)
+        c.brokers[id].stop()
+        mount(c.brokers[id], volume)
+        start(c.brokers[id])
+    assert read_all(c.bootstrap, "t") == list(enumerate(VALUES))
+
+
+@pytest.mark.mostly_slow
+@pytest.mark.parametrize("returning", [(1, 2), (1,)], ids=["one is absent", "two are absent"])
+def test_an_unclean_election_gives_up_an_absent_broker(c, returning):
+    start_without_volumes(c, returning)
+    if 2 in returning:
+        wait("it is explained", lambda: "These partitions wait for broker 3," in explain(c, "--cluster"))
+
+    assert minikafka("leader elect t --type unclean", bootstrap=c.bootstrap).stdout == "t-0: elected\n"
+    assert produce_all(c.bootstrap, "t", [b"new"], acks=1) == [(b"new", None, 0)]
+    assert "may have lost committed records of t-0" in explain(c, "t", "--verbose")
+    assert write(c.brokers[1], "other")[0] != 0
+
+
+def test_followers_log_a_wait_once_and_the_probes_pass(c):
+    start_without_volumes(c)
+    wait("the followers are refused", lambda: all("fetch_error" in kinds(c, "t", id) for id in (2, 3)))
+    # Some forty fetches each.
+    time.sleep(2)
+
+    for id in (2, 3):
+        lines = [it for it in c.brokers[id].log().splitlines() if "t-0" in it and "KAFKA_STORAGE_ERROR" in it]
+        assert len(lines) == 1, lines
+    for broker in c.brokers.values():
+        broker.ready()
+        minikafka("health --live --at", broker.http)
+
+
+@pytest.mark.mostly_slow
+@pytest.mark.parametrize("wiped", [(1, 2, 3), (2,)], ids=["all wiped", "one wiped"])
+def test_up_prints_the_wait_with_its_command(tmp_path, wiped):
+    with Cluster("--controllers=1", data=tmp_path) as c:
+        fill(c)
+        assert "warnings" not in c.event("ready", 1)
+    for id in wiped:
+        shutil.rmtree(tmp_path / f"broker-{id}")
+
+    with Cluster(data=tmp_path) as c:
+        warnings = c.event("ready", 1).get("warnings", [])
+        if len(wiped) == 1:
+            assert warnings == []
+        else:
+            [warning] = warnings
+            assert "other-0 and t-0" in warning and "`minikafka leader elect --all --type empty`" in warning
