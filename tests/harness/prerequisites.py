@@ -35,6 +35,7 @@ OPTIONAL = {
         "npm": "tests with Node.js clients, and accessibility checks",
         "chromium": "browser tests",
         "promtool": "the tests of the alerts",
+        "rsync": "the migration in two passes",
         "systemd-analyze": "the check of the systemd unit",
     },
     "upgrades": dict.fromkeys(["java", "mvn"], "the upgrade with Kafka's tools"),

@@ -68,6 +68,9 @@ class ScheduleCluster:
     def address(self, node: int) -> tuple[str, int]:
         return "127.0.0.1", self.base + node
 
+    def data(self, node: int) -> pathlib.Path:
+        return self.nodes_directory / str(node) / "data"
+
     def properties(self, node: int) -> dict[str, object]:
         port = self.base + node
         voters = (f"{it}@127.0.0.1:{self.base + CONTROLLER + it}" for it in self.controllers)
@@ -77,7 +80,7 @@ class ScheduleCluster:
             **(KAFKA_SINGLE_CONFIG if self.is_kafka and len(self.brokers) == 1 else {}),
             **(KAFKA_CONFIG if self.is_kafka else MINIKAFKA_CONFIG),
             "node.id": node,
-            "log.dirs": self.nodes_directory / str(node) / "data",
+            "log.dirs": self.data(node),
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(voters),
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -94,7 +97,7 @@ class ScheduleCluster:
 
     def launch(self, node: int) -> None:
         file = self.nodes_directory / str(node) / "server.properties"
-        is_new = not file.exists()
+        is_new = not (self.data(node) / "meta.properties").exists()
         file.parent.mkdir(parents=True, exist_ok=True)
         properties = self.properties(node)
         file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
@@ -117,10 +120,12 @@ class ScheduleCluster:
                 env=self.machine.environment,
             )
 
-    def await_broker(self, node: int) -> None:
+    def await_broker(self, node: int, among: tuple[int, ...] = ()) -> None:
+        """Waits until it lists all brokers, or as many as `among` has."""
+
         def is_ready() -> bool:
             self.check_processes()
-            return kafka_cluster.is_ready(self.address(node), self.brokers)
+            return kafka_cluster.is_ready(self.address(node), among or self.brokers)
 
         eventually(f"broker {node} has started", is_ready, 180, 0.2)
         self.responsive.add(node)
