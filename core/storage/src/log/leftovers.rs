@@ -149,12 +149,18 @@ impl Listing {
     }
 
     fn separate_by(self, evidence: &Evidence<'_>) -> Result<(Found, Stale), LogError> {
-        let opening = evidence.opening;
         let first = self.current_first(evidence)?;
         let (gone, rest) = self.segments.split_at(self.count_gone(first, evidence)?);
         let chain = evidence.chain(rest)?;
 
-        let extent = first.and_then(|first| self.merged_extent(first, opening));
+        // The checkpoints of an empty log say nothing about a backup that was copied over it.
+        let mut opening = *evidence.opening;
+        let has_records = chain.current.iter().any(|segment| segment.size() > 0);
+        if opening.clean && evidence.recovery_point == Offset::ZERO && has_records {
+            opening.high_watermark = None;
+        }
+
+        let extent = first.and_then(|first| self.merged_extent(first, &opening));
         let mut stale = Stale {
             segments: [gone, &chain.stale].concat(),
             extents: self.extents.iter().copied().filter(|other| Some(*other) != extent).collect(),
@@ -255,14 +261,17 @@ impl Evidence<'_> {
         self.epochs.entries().first().is_none_or(|first| offset <= first.start)
     }
 
-    /// Whether the epoch history begins at a batch of one of these segments, in that batch's epoch.
+    /// Whether the epoch history begins at a batch of one of these segments, in that batch's epoch. If all records
+    /// were deleted, it begins at the end of the last.
     fn describes(&self, segments: &[Arc<Segment>]) -> Result<bool, LogError> {
         let Some(first) = self.epochs.entries().first() else { return Ok(false) };
         let Some(segment) = segments.iter().rfind(|segment| segment.base <= first.start) else {
             return Ok(false);
         };
-        let batch = unless_damaged(segment.locate_unloaded(first.start))?.flatten();
-        Ok(batch.is_some_and(|(_, batch)| self.epochs.matches(&batch)))
+        match unless_damaged(segment.locate_unloaded(first.start))?.flatten() {
+            Some((_, batch)) => Ok(self.epochs.matches(&batch)),
+            None => Ok(unless_damaged(segment.stored_end())? == Some(first.start)),
+        }
     }
 
     /// Whether a start file can be this log's. One of a deleted topic would hide or erase the new records.

@@ -363,7 +363,7 @@ fn a_marker_of_an_earlier_shutdown_does_not_cut_what_was_written_since() {
 
 #[test]
 fn a_backup_that_is_copied_over_an_empty_log_is_served() {
-    for (start, has_extent, has_led) in [18, 40, 54]
+    for (start, has_extent, has_led) in [18, 40, 54, 81]
         .into_iter()
         .flat_map(|start| [(start, true, true), (start, false, true), (start, true, false)])
     {
@@ -391,6 +391,35 @@ fn a_backup_that_is_copied_over_an_empty_log_is_served() {
             assert_eq!((read_all(&log), again.leftovers), (expected.clone(), Leftovers::default()));
         }
     }
+}
+
+/// The result of copying the files of `backup` over a new log, with the checkpoints of that log.
+fn restore_over_empty_log(backup: &SimDisk) -> Log {
+    let (disk, empty) = new_log();
+    let opening = close(empty);
+    open(&overlay(&disk, backup), opening).0
+}
+
+#[test]
+fn a_compacted_backup_that_is_copied_over_an_empty_log_is_served() {
+    let (backup, mut log) = new_log();
+    write(&mut log, "0a 0b 0c | 0b 0c | 0c 0b | 0b 0d | 0e").unwrap();
+    compact_fully(&mut log).unwrap();
+    let expected = read_all(&log);
+    close(log);
+    assert_eq!(read_all(&restore_over_empty_log(&backup)), expected);
+}
+
+#[test]
+fn a_backup_whose_records_have_expired_keeps_its_offsets() {
+    let (backup, mut log) = filled(0, 1);
+    let end = log.end_offset();
+    log.roll_now(now()).unwrap();
+    delete_below(&backup, &mut log, end.0);
+    close(log);
+
+    let restored = restore_over_empty_log(&backup);
+    assert_eq!((restored.start_offset(), restored.end_offset()), (end, end));
 }
 
 #[test]
