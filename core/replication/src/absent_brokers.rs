@@ -2,13 +2,15 @@
 //!
 //! A leader without its log, or in a former directory, waits until every follower has reported its log end
 //! (`succession.rs`). If the topic allows unclean elections, or the operator has released the partition, it waits
-//! for one broker session. Then the most complete replica that is there goes on, as after any unclean election.
+//! for one broker session. A broker that returns gets that time anew, once. Then the most complete replica that is
+//! there goes on, as after any unclean election.
 
 use minikafka_model::{BrokerId, Mono, Offset, seeded_bug};
 
 use crate::damage::Severity;
 use crate::leader::Leader;
 use crate::log_end::LogEnd;
+use crate::metadata::Brokers;
 use crate::replica::Replica;
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
@@ -25,7 +27,8 @@ impl Replica {
         let Some((leader, replica)) = self.as_leader() else { return false };
         replica.lacks_log()
             && leader.isr.is_alone()
-            && leader.has_given_up_absent(replica, now)
+            && leader.accepts_loss(replica)
+            && !leader.awaits_reports(replica, now)
             && leader.counted_reports(replica, now).next().is_none()
     }
 }
@@ -55,16 +58,15 @@ impl Leader {
 
     /// Whether a follower has yet to report its log end, and this leader has not given up on it.
     pub(crate) fn awaits_reports(&self, replica: &ReplicaState, now: Mono) -> bool {
-        !self.unreported_followers().is_empty() && !self.has_given_up_absent(replica, now)
+        self.unreported_followers().into_iter().any(|id| !self.has_given_up_on(replica, id, now))
     }
 
     /// The log ends that a successor must match. A broker that has reported the newest log and then died is absent too.
     pub(crate) fn counted_reports(&self, replica: &ReplicaState, now: Mono) -> impl Iterator<Item = LogEnd> {
-        let counts_all = !self.has_given_up_absent(replica, now);
-        let counted = self
-            .reported_ends
-            .iter()
-            .filter(move |(id, _)| counts_all || replica.is_registered_and_active(**id));
+        // A broker that is starting fetches before it is unfenced.
+        let counts =
+            move |id| replica.is_registered_and_active(id) || !self.has_given_up_on(replica, id, now);
+        let counted = self.reported_ends.iter().filter(move |(id, _)| counts(**id));
         counted.map(|(_, end)| *end)
     }
 
@@ -75,9 +77,28 @@ impl Leader {
         self.followers.keys().copied().filter(|id| !is_there(id)).collect()
     }
 
-    fn has_given_up_absent(&self, replica: &ReplicaState, now: Mono) -> bool {
+    /// Notes the followers that `brokers` shows as active, and the replica's previous registrations did not.
+    pub(crate) fn note_returns(&mut self, replica: &ReplicaState, now: Mono, brokers: &Brokers) {
+        if !replica.is_read_only() {
+            return;
+        }
+        for id in self.followers.keys() {
+            let is_active = brokers.get(id).is_some_and(|registration| registration.eligible);
+            if is_active && brokers.get(id) != replica.brokers.get(id) {
+                self.returned_at.entry(*id).or_insert(now);
+            }
+        }
+    }
+
+    fn has_given_up_on(&self, replica: &ReplicaState, follower: BrokerId, now: Mono) -> bool {
         seeded_bug!(replica.config, AbsentBrokerAwaitedForever => return false);
-        let session_is_over = now.since(self.seeking_successor_since) >= replica.config.session_timeout;
-        self.accepts_loss(replica) && session_is_over
+        let returned_at = self.returned_at.get(&follower).copied();
+        seeded_bug!(replica.config, ReturnedBrokerGetsNoTime => let returned_at = None);
+        let awaited_since =
+            returned_at.map_or(self.seeking_successor_since, |at| at.max(self.seeking_successor_since));
+
+        let session_is_over = now.since(awaited_since) >= replica.config.session_timeout;
+        let has_own_limit = replica.severity().is_some_and(Severity::awaits_followers_briefly);
+        self.accepts_loss(replica) && session_is_over && !has_own_limit
     }
 }

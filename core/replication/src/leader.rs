@@ -68,6 +68,8 @@ pub(crate) struct Leader {
     pub(crate) disk_full: Option<String>,
     /// On a read-only leader: the last epoch and log end of each follower.
     pub(crate) reported_ends: BTreeMap<BrokerId, LogEnd>,
+    /// On a read-only leader: when each follower first reported or was unfenced.
+    pub(crate) returned_at: BTreeMap<BrokerId, Mono>,
     /// On a read-only leader: since when it has waited for those reports.
     pub(crate) seeking_successor_since: Mono,
     /// On a read-only leader: the followers that have reported a [new](crate::Replica::mark_new) log.
@@ -117,6 +119,7 @@ impl Leader {
             rejection_reported: None,
             disk_full: None,
             reported_ends: BTreeMap::new(),
+            returned_at: BTreeMap::new(),
             seeking_successor_since: now,
             new_followers: BTreeSet::new(),
             has_seen_several_new_logs: false,

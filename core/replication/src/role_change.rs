@@ -53,6 +53,7 @@ impl Replica {
     /// Applies a change of the brokers' registrations: one is fenced, unfenced, shutting down or has a new
     /// epoch. That changes which followers may join the ISR, and so which ones the high watermark waits for.
     pub fn brokers_changed(&mut self, now: Mono, brokers: &Brokers, out: &mut Vec<Effect>) {
+        self.run_as_leader(out, |leader, replica, _| leader.note_returns(replica, now, brokers));
         if let Some(Online { role, state }) = self.online_mut() {
             role.set_brokers(state, brokers);
         }

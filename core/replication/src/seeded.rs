@@ -70,6 +70,8 @@ pub enum SeededBug {
     OlderCopyServesAsFollower,
     /// A leader that accepts a loss still waits for every follower to report.
     AbsentBrokerAwaitedForever,
+    /// It gives up at once on a broker that has just returned.
+    ReturnedBrokerGetsNoTime,
     /// An older copy is trusted because it is the last member of the ISR.
     OlderCopyTrustedInIsr,
     /// An older copy is continued with compacted records.

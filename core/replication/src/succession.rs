@@ -157,6 +157,7 @@ impl Leader {
 
         let reported = replica.reported_end(fetch);
         self.reported_ends.insert(fetch.broker, reported);
+        self.returned_at.entry(fetch.broker).or_insert(now);
         self.record_new_log(replica, fetch.broker, fetch.is_new);
 
         let is_successor = self.isr.is_alone()

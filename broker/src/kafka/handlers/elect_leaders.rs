@@ -81,8 +81,8 @@ async fn add_waiting_partitions(
 
     for (name, outcome) in waiting_partitions::elect(broker, are_named.then_some(with_leader)).await {
         let outcomes = results.entry(name).or_default();
-        let was_elected = has(outcomes, ErrorCode::None);
-        if !was_elected {
+        let was_elected_and_released = are_named && has(outcomes, ErrorCode::None);
+        if !was_elected_and_released {
             // A request may name a partition several times.
             *outcomes = vec![outcome; outcomes.len().max(1)].into();
         }

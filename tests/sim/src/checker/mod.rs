@@ -468,8 +468,9 @@ impl Checker {
                     cx.count(Event::FollowersAwaited);
                 }
                 // Without ELR this election looks clean, but the topic lets it give up on late followers.
-                if replica.is_superseded()
-                    && allows_unclean_elections(&broker.image, replica.partition().topic)
+                let awaits_every_follower = replica.is_superseded()
+                    || replica.damage().is_some_and(|it| it.severity > Severity::Superseded);
+                if awaits_every_follower && allows_unclean_elections(&broker.image, replica.partition().topic)
                 {
                     cx.count(Event::UncleanElection);
                     partition.may_lose = true;

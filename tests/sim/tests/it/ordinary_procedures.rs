@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use minikafka_replication::ReleaseScope;
-use minikafka_sim::schedule::{Run, Schedule, StepResult};
+use minikafka_sim::schedule::{CONTROLLER, Run, Schedule, StepResult};
 
 use crate::schedules::THREE_BROKERS;
 use crate::wrong_directories::{LONG, await_recovery, start_without};
@@ -93,6 +93,29 @@ fn another_topic_waits_for_an_absent_broker_until_an_unclean_election_names_it()
         await_writes(run, &[1, 2])
     })
     .check();
+}
+
+#[test]
+fn a_release_gives_a_broker_that_has_just_returned_the_time_to_take_over() {
+    late_return().check();
+}
+
+pub(crate) fn late_return() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        recreate_only(run, &[1, 2])?;
+        run.expect_for(LONG, "time passes", |_| true)?;
+        // It reports its log as soon as it has registered, and cannot take over before it is unfenced.
+        let old_epoch = run.state().broker_epoch(3);
+        run.start(3)?;
+        run.until("it has opened its log", |it| it.broker_epoch(3) > old_epoch && it.log_end(3) == Some(5))?;
+        run.cut(3, CONTROLLER);
+        run.expect_for(Duration::from_millis(200), "it stays fenced", |it| !it.is_active(3))?;
+
+        assert!(run.release(ReleaseScope::Any));
+        run.expect_for(Duration::from_millis(200), "its heartbeat is late", |_| true)?;
+        run.reconnect();
+        await_recovery(run, 5)
+    })
 }
 
 #[test]

@@ -146,6 +146,11 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             ordinary_procedures::absent_broker(&[1, 2]),
             "until a leader takes",
         ),
+        (
+            Replication::ReturnedBrokerGetsNoTime,
+            ordinary_procedures::late_return(),
+            "until all replicas have",
+        ),
         (Replication::OldTailCommitted, former_directories::late_follower("1"), STALE_READ),
         (Replication::OlderCopyComparedByLength, restores::restored_tail(), STALE_READ),
         (Replication::ReadWhileAwaitingFollowers, restores::restored_tail(), STALE_READ),
