@@ -31,6 +31,8 @@ pub(crate) struct MarkedLogs {
     stored: Option<BTreeSet<TopicPartition>>,
     /// The entry with [`OWNER_INDEX`], if the marks are bound to a directory.
     owner: Option<TopicPartition>,
+    /// The entry that the file has instead, if the directory's id has changed since.
+    foreign_owner: Option<TopicPartition>,
 }
 
 impl MarkedLogs {
@@ -42,25 +44,34 @@ impl MarkedLogs {
         } else {
             Some(BTreeSet::new())
         };
-        Ok(MarkedLogs { path, partitions: stored.clone().unwrap_or_default(), stored, owner: None })
+        Ok(MarkedLogs {
+            path,
+            partitions: stored.clone().unwrap_or_default(),
+            stored,
+            owner: None,
+            foreign_owner: None,
+        })
     }
 
-    /// Binds the marks to the id in `meta.properties`, and drops those that were made under another. An operator who
-    /// copies a broker's previous directory into its new one leaves this file in place:
+    /// Binds the marks to the id in `meta.properties`, unless they were made under another.
+    pub(crate) fn bind_to(&mut self, directory: DirectoryId) {
+        let own = TopicPartition { topic: TopicId(directory.0), partition: OWNER_INDEX };
+        let stored = self.partitions.iter().copied().find(|at| at.partition == OWNER_INDEX);
+        self.partitions.retain(|at| at.partition != OWNER_INDEX);
+        self.owner = Some(own);
+        self.foreign_owner = stored.filter(|stored| *stored != own);
+    }
+
+    /// Drops the marks if they were made under another id. An operator who copies a broker's previous directory into
+    /// its new one leaves this file in place:
     ///
     /// 1. Three brokers start on new volumes, and mark their logs as new.
     /// 2. They are stopped, and get their data with `cp -a old/. new`.
     /// 3. Every log is complete, and would wait for itself.
-    ///
-    /// Without `meta.properties`, nothing shows that such a copy is complete, and the marks stay.
-    pub(crate) fn bind_to(&mut self, directory: DirectoryId) {
-        let owner = TopicPartition { topic: TopicId(directory.0), partition: OWNER_INDEX };
-        let has_other_owner = self.partitions.iter().any(|at| at.partition == OWNER_INDEX && *at != owner);
-        if has_other_owner {
+    pub(crate) fn drop_if_foreign(&mut self) {
+        if self.foreign_owner.take().is_some() {
             self.partitions.clear();
         }
-        self.partitions.remove(&owner);
-        self.owner = Some(owner);
     }
 
     /// Whether the file cannot be read, so that any log may be marked.
@@ -88,8 +99,10 @@ impl MarkedLogs {
     /// Writes the file if the list has changed, or removes it with the last entry.
     pub(crate) fn save(&mut self, disk: &dyn Disk) -> Result<(), LogError> {
         let mut listed = self.partitions.clone();
-        if !listed.is_empty() {
-            listed.extend(self.owner);
+        if listed.is_empty() {
+            self.foreign_owner = None;
+        } else {
+            listed.extend(self.foreign_owner.or(self.owner));
         }
         if self.stored.as_ref() == Some(&listed) {
             return Ok(());
@@ -133,9 +146,12 @@ mod tests {
         let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
         let at = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex::ZERO };
-        let start_as = |id| {
+        let start_as = |id, is_copy| {
             let mut logs = MarkedLogs::read(&disk, dir, NEW_LOGS).unwrap();
             logs.bind_to(DirectoryId(Uuid(id)));
+            if is_copy {
+                logs.drop_if_foreign();
+            }
             logs.save(&disk).unwrap();
             logs
         };
@@ -145,9 +161,10 @@ mod tests {
         unbound.extend(&[at].into());
         unbound.save(&disk).unwrap();
 
-        assert!(start_as(1).contains(at));
-        assert!(start_as(1).contains(at));
-        assert!(!start_as(2).contains(at));
+        assert!(start_as(1, false).contains(at));
+        assert!(start_as(1, true).contains(at));
+        assert!(start_as(2, false).contains(at));
+        assert!(!start_as(2, true).contains(at));
         assert!(!disk.exists(&dir.join(NEW_LOGS)).unwrap());
     }
 

@@ -1,12 +1,13 @@
 """A partition that waits for previous directories or an absent broker says so, and an unclean election ends the wait."""
 
+import os
 import shutil
 import time
 
 import pytest
 from clients import ask, elect, produce_all, read_all
 from cluster import LAB, Cluster
-from damaged_logs import blocked, kinds, start, wait, write
+from damaged_logs import blocked, kinds, segments, start, wait, write
 from deployment import mount, unmount
 from runner import minikafka
 
@@ -85,6 +86,47 @@ def test_an_unclean_election_gives_up_an_absent_broker(c, returning):
     assert produce_all(c.bootstrap, "t", [b"new"], acks=1) == [(b"new", None, 0)]
     assert "may have lost committed records of t-0" in explain(c, "t", "--verbose")
     assert write(c.brokers[1], "other")[0] != 0
+
+
+def test_a_leader_whose_log_is_half_copied_yields_to_a_whole_copy(c):
+    volumes = start_without_volumes(c)
+    for id in (3, 2, 1):
+        c.brokers[id].stop()
+    for id, volume in volumes.items():
+        shutil.copytree(volume / "t-0", c.brokers[id].data / "t-0", dirs_exist_ok=True)
+    [segment] = segments(c.brokers[1].data / "t-0")
+    os.truncate(segment, segment.stat().st_size // 2)
+
+    for id in (1, 2, 3):
+        c.brokers[id].start()
+    wait("it takes writes", lambda: write(c.brokers[c.partition("t")["leader"]], "t")[0] == 0)
+    assert read_all(c.bootstrap, "t")[: len(VALUES)] == list(enumerate(VALUES))
+
+
+@pytest.mark.mostly_slow
+@pytest.mark.parametrize("identity", ["copied alone", "deleted"])
+def test_another_directory_id_without_the_files_ends_no_wait(c, identity):
+    volumes = start_without_volumes(c)
+    for id in (3, 2, 1):
+        c.brokers[id].stop()
+        (c.brokers[id].data / "meta.properties").unlink()
+        if identity == "copied alone":
+            shutil.copy(volumes[id] / "meta.properties", c.brokers[id].data)
+    for id in (1, 2, 3):
+        start(c.brokers[id])
+    wait("it waits again", lambda: "Brokers 1, 2 and 3 have started on new" in explain(c, "--cluster"))
+
+    for id in (3, 2, 1):
+        c.brokers[id].stop()
+        shutil.copytree(volumes[id], c.brokers[id].data, dirs_exist_ok=True)
+    for id in (1, 2, 3):
+        start(c.brokers[id])
+    assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
+
+
+def test_an_election_without_a_list_that_finds_only_an_empty_leader_reports_the_wait(c):
+    start_without_volumes(c, returning=(1,))
+    assert elect_all(c.brokers[1]) == dict.fromkeys(("t", "other"), ELIGIBLE_LEADERS_NOT_AVAILABLE)
 
 
 def test_followers_log_a_wait_once_and_the_probes_pass(c):

@@ -296,12 +296,16 @@ impl<H: Clone> LogManager<H> {
         // An outdated directory may lack a log altogether. Its empty substitute must not lead at once either.
         let has_files = matches!(plan.source, Source::Existing(_));
         let stands_in = logs.outdated_since.is_some() && others_will_follow;
+        let is_new = logs.new_logs.contains(plan.at);
+        let leads_next = state.is_some_and(|state| leads_next(self.config.broker, state));
+        // The operator may have copied only a part of a backup over the new log.
+        let may_be_half_copied = is_new && has_files && leads_next && !logs.copying.contains_key(&plan.at);
         Evidence {
             high_watermark: directory.checkpointed(Checkpoint::HighWatermark, &plan.topic, plan.at.partition),
-            is_older_copy: logs.is_older_copy(plan.at) && (has_files || stands_in),
+            is_older_copy: may_be_half_copied || (logs.is_older_copy(plan.at) && (has_files || stands_in)),
             is_superseded: logs.superseded.contains(plan.at),
-            is_new: logs.new_logs.contains(plan.at),
-            leads_next: state.is_some_and(|state| leads_next(self.config.broker, state)),
+            is_new,
+            leads_next,
             others_will_follow,
         }
     }

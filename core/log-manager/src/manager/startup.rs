@@ -98,6 +98,12 @@ impl<H: Clone> LogManager<H> {
         let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
         let replicated = || sources.iter().map(|(at, _)| *at).filter(|at| is_replicated(*at)).collect();
         self.mark_superseded_logs(rt, &image, &replicated(), &mut superseded);
+        // A new id alone is no copy: `meta.properties` may have been deleted, or be the only file that has arrived.
+        let has_earlier_files = self.outdated_since(&image).is_some();
+        seeded_bug!(self.config, MarksOutliveTheirDirectory => let has_earlier_files = false);
+        if has_earlier_files {
+            new_logs.drop_if_foreign();
+        }
         mark_new_logs(&mut new_logs, &sources, &replicated(), wiped || has_returned);
         let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
         let older_copies = if is_older_copy { Some(replicated()) } else { None };

@@ -128,7 +128,6 @@ impl Store {
         let clean = if lost_recovery_points { None } else { contents.clean };
         let identity = identity_of(&directory, clean.as_ref().and_then(|marker| marker.broker_epoch), config);
         new_logs.bind_to(identity.directory);
-        seeded_bug!(config, MarksOutliveTheirDirectory => let new_logs = MarkedLogs::read(&*disk, path, NEW_LOGS)?);
         let partitions = contents.partitions.into_iter().map(|dir| ((dir.topic.clone(), dir.partition), dir));
         let mut inventory = Inventory {
             clean: clean.is_some(),
