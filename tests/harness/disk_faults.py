@@ -49,8 +49,8 @@ def segment(node: Node, topic: str) -> Path:
 
 
 @contextlib.contextmanager
-def failing_calls(node: Node, path: Path | None, calls: str, fault: str) -> Iterator[Path]:
-    """Injects one of strace's faults into the node's system calls on one file or all. Yields their log."""
+def failing_calls(node: Node, path: Path | list[Path] | None, calls: str, fault: str) -> Iterator[Path]:
+    """Injects one of strace's faults into the node's system calls on these files or all. Yields their log."""
     node.cluster.allow_fault()
     trace = node.cluster.data / f"calls-{node.id}"
     with injected_calls(node.pid, path, calls, fault, trace):
@@ -58,11 +58,14 @@ def failing_calls(node: Node, path: Path | None, calls: str, fault: str) -> Iter
 
 
 @contextlib.contextmanager
-def injected_calls(pid: int, path: Path, calls: str, fault: str, trace: Path) -> Iterator[None]:
+def injected_calls(
+    pid: int, path: Path | list[Path] | None, calls: str, fault: str, trace: Path
+) -> Iterator[None]:
     """Like `failing_calls`, for any process. Delayed calls go on when the block ends."""
     flags = f"-f -e trace={calls} -e inject={calls}:{fault} -p {pid}".split()
+    paths = path if isinstance(path, list) else [path]
     with subprocess.Popen(
-        ["strace", *flags, "-o", trace, *(["-P", str(path)] if path else [])],
+        ["strace", *flags, "-o", trace, *(f"-P{it}" for it in paths if it)],
         stderr=subprocess.PIPE,
         text=True,
     ) as strace:

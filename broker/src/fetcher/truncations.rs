@@ -22,12 +22,12 @@ const THREADS: usize = 8;
 pub(crate) struct Truncations {
     /// The partitions whose truncation waits or runs. No fetcher starts to fetch them.
     pending: Mutex<BTreeSet<TopicPartition>>,
-    threads: Semaphore,
+    threads: Arc<Semaphore>,
 }
 
 impl Default for Truncations {
     fn default() -> Truncations {
-        Truncations { pending: Mutex::default(), threads: Semaphore::new(THREADS) }
+        Truncations { pending: Mutex::default(), threads: Arc::new(Semaphore::new(THREADS)) }
     }
 }
 
@@ -62,14 +62,15 @@ pub(super) fn start(
 
     tokio::spawn(async move {
         let context = Arc::clone(&pending.context);
-        let permit = context.truncations.threads.acquire().await;
+        let permit = Arc::clone(&context.truncations.threads).acquire_owned().await;
         let truncate = move || {
+            // A truncation that hangs outlives this task, if the fetcher is replaced.
+            let _permit = permit;
             let FetcherContext { replicas, clock, .. } = &*pending.context;
             let (next, effects) = replicas.input(&hosted, |replica, out| input(replica, clock.now(), out));
             (replicas.perform(&hosted, effects).unwrap_or(next), pending)
         };
         let outcome = tokio::task::spawn_blocking(truncate).await;
-        drop(permit);
 
         // After a failed truncation, the same fetch would get the same response at once.
         if let Ok((Next::AskAt(_, retry_at), _pending)) = outcome {

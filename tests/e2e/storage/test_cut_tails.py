@@ -9,7 +9,7 @@ import barrier
 from clients import TOPIC, Raw, ask, configure, produce_all
 from cluster import LAB, Cluster, eventually
 from confluent_kafka import Producer
-from damaged_logs import start, wait, write
+from damaged_logs import start, wait
 from disk_faults import failing_calls
 from isolation import require
 
@@ -95,7 +95,7 @@ def test_no_file_holds_a_deleted_record_after_a_rolling_restart():
         assert all(f"Deleted {tail}, because it is below the log start offset" in logs for tail in tails)
 
 
-def test_a_tail_that_is_slow_to_sync_holds_up_no_other_partition():
+def test_tails_that_are_slow_to_sync_hold_up_no_other_partition():
     require("strace")
     # With a long lag, no write succeeds by a smaller ISR.
     timers = LAB | {"broker.session.timeout.ms": 6000, "replica.lag.time.max.ms": 600_000}
@@ -103,24 +103,35 @@ def test_a_tail_that_is_slow_to_sync_holds_up_no_other_partition():
         "--controllers=1", "--brokers=2", timers=timers, config=CONFIG | {"num.replica.fetchers": 1}
     ) as c:
         first, second = c.brokers[1], c.brokers[2]
-        c.create("cut", [[1, 2]], min_insync_replicas=1)
+        c.create("cut", [[1, 2]] * PARTITIONS, min_insync_replicas=1)
         c.create("other", [[2, 1]], min_insync_replicas=2)
-        produce_all(c.bootstrap, "cut", [b"committed"])
 
-        # Broker 2 takes over without the last record of broker 1.
+        # Broker 2 takes over without the last records of broker 1, which are more than its fetches in flight.
         second.pause()
-        wait("broker 2 has no fetch left", lambda: write(first, "cut").offset > 20)
+        with contextlib.closing(Raw(first)) as raw:
+            for index in list(range(PARTITIONS)) * 20:
+                assert raw.produce("cut", b"uncommitted", index, acks=1)[0] == 0
         first.pause()
         second.go_on()
-        wait("broker 2 leads", lambda: c.partition("cut", at=2)["leader"] == 2)
-        wait("it knows that", lambda: c.state("cut", 0, 2)["role"] == "leader")
 
-        tail = first.data / "cut-0" / f"{c.state('cut', 0, 2)['log_end_offset']:020}.0.unconfirmed.torn"
-        with failing_calls(first, tail, "fsync,fdatasync", "delay_enter=600s"):
+        def states():
+            return [c.state("cut", index, 2) for index in range(PARTITIONS)]
+
+        wait("broker 2 leads", lambda: all(it["role"] == "leader" for it in states()))
+        tails = [
+            first.data / f"cut-{it['partition']}" / f"{it['log_end_offset']:020}.0.unconfirmed.torn"
+            for it in states()
+        ]
+
+        with (
+            failing_calls(first, tails, "fsync,fdatasync", "delay_enter=600s"),
+            contextlib.closing(Raw(second)) as raw,
+        ):
             first.go_on()
-            wait("it keeps the tail", tail.exists)
-            raw = Raw(second)
+            wait("it keeps a tail", lambda: any(it.exists() for it in tails))
             wait("the other topic is replicated", lambda: raw.produce("other", b"new")[0] == 0)
-            raw.close()
-            assert c.partition("cut", at=2)["isr"] == [2], "the cut has not ended"
+            # A fetcher that cuts a log itself meets one more of them with each round.
+            assert {raw.produce("other", b"new", timeout=14_000)[0] for _ in range(2 * PARTITIONS)} == {0}
+            assert not all(it.exists() for it in tails), "the writes have waited for every cut"
         barrier.await_replicas(c, in_sync=True)
+        assert all(it.exists() for it in tails)
