@@ -8,7 +8,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, LOCK_FILE};
 use rustix::fs::FlockOperation;
@@ -40,9 +39,9 @@ struct Manifest {
     /// Whether it has taken level 2, which release 0.3.0 lacks.
     #[serde(default)]
     has_identity: bool,
-    /// The level that it has taken. Releases up to 0.6.0 know only the two fields above.
+    /// Whether it has taken level 3, which release 0.6.0 lacks.
     #[serde(default)]
-    level: u16,
+    has_whole_elr: bool,
 }
 
 /// Whether the directory holds a secured cluster.
@@ -199,7 +198,7 @@ impl DataDir {
             secure: false,
             finalized: true,
             has_identity: true,
-            level: MAX_LEVEL,
+            has_whole_elr: true,
         };
         self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
@@ -220,10 +219,15 @@ impl DataDir {
 
     /// Records that the cluster takes the highest feature level. Returns whether it had a lower one before.
     pub(crate) fn mark_finalized(&self) -> Result<bool, Error> {
-        let Some(manifest) = read_manifest(&self.path)?.filter(|it| it.level < MAX_LEVEL) else {
+        let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.has_whole_elr) else {
             return Ok(false);
         };
-        self.write_manifest(&Manifest { finalized: true, has_identity: true, level: MAX_LEVEL, ..manifest })?;
+        self.write_manifest(&Manifest {
+            finalized: true,
+            has_identity: true,
+            has_whole_elr: true,
+            ..manifest
+        })?;
         Ok(true)
     }
 

@@ -42,10 +42,11 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (Setup::FIRST_SHARE_SEED, SHARE_SEEDS),
         (Setup::FIRST_VOTER_SEED, VOTER_SEEDS),
         (Setup::FIRST_RESTORE_SEED, RESTORE_SEEDS),
-        // Few seeds leave a stalled controller, restore the controllers, or release a partition. `--coverage` shows
-        // which do.
+        // Few seeds leave a stalled controller, restore the controllers, await directories or release a partition.
+        // `--coverage` shows which do.
         (467, 1),
         (Setup::FIRST_RESTORE_SEED + 33, 1),
+        (Setup::FIRST_RESTORE_SEED + 41, 1),
         (Setup::FIRST_RESTORE_SEED + 259, 1),
     ] {
         let setup = |index| Setup::of_seed(first + index * step);
