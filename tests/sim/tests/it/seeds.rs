@@ -46,7 +46,7 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         // `--coverage` shows which do.
         (467, 1),
         (Setup::FIRST_RESTORE_SEED + 33, 1),
-        (Setup::FIRST_RESTORE_SEED + 41, 1),
+        (Setup::FIRST_RESTORE_SEED + 145, 1),
         (Setup::FIRST_RESTORE_SEED + 259, 1),
     ] {
         let setup = |index| Setup::of_seed(first + index * step);
