@@ -1,7 +1,11 @@
 """A laptop's sleep stops neither compaction nor retention, and a wrong date expires nothing at once."""
 
+import os
+
 import pytest
 from config_support import Log, small_cluster, wait
+from damaged_logs import contents, start
+from deployment import await_log
 from group_support import Group
 from shared_machine import SharedMachine
 from stored_batches import stored
@@ -67,3 +71,28 @@ def test_compaction_goes_on_while_the_date_is_in_doubt(c, machine, seconds):
     for _ in range(2):
         kept.append(key=b"other", age=1000 - seconds * 1000)
     wait("a round has kept the tombstone", lambda: list(stored(kept)) == [1, 3])
+
+
+def test_an_unconfirmed_tail_of_a_compacted_topic_goes_a_week_after_the_first_start(c, machine, monkeypatch):
+    log = Log(c, COMPACTED)
+    log.append(key=b"erased")
+    broker = c.brokers[1]
+    broker.stop()
+    # A segment that an earlier release has renamed keeps its old modification time.
+    tail = broker.data / f"{log.name}-0" / f"{0:020}.0.unconfirmed.torn"
+    tail.write_bytes(contents(tail.parent))
+    os.utime(tail, (0, 0))
+    with monkeypatch.context() as patch:
+        patch.setenv("LD_PRELOAD", machine.library)
+        start(broker)
+
+    def jumps():
+        return [it["kind"] for it in c.kinds(broker)].count("clock_jumped")
+
+    for day in range(1, 9):
+        assert_compacts(c, (day - 1) * (DAY - 600))
+        assert tail.exists(), day
+        machine.sleep(DAY - 600)
+        wait("the sleep is noticed", lambda day=day: jumps() == day)
+    await_log(broker, f"Deleted {tail}, because it was cut from the log more than seven days ago")
+    assert not tail.exists()
