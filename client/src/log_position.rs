@@ -1,8 +1,8 @@
 //! An offset, together with the topic id and the leader epoch that say which record it names.
 //!
-//! A bare offset can name two different records. A topic that is deleted and created again counts from 0 under a new
-//! id, and after an unclean election a later leader epoch reuses the offsets of the truncated records. So every offset
-//! that the client fetches from, returns to or commits is a [`LogPosition`].
+//! A bare offset can name two different records. A recreated topic starts again at offset 0 under a new id,
+//! and after an unclean election a later leader epoch reuses the offsets of the truncated records. So every
+//! offset that the client fetches from, rewinds to or commits is a [`LogPosition`].
 
 use minikafka_model::{LeaderEpoch, Offset, TopicId};
 
@@ -27,12 +27,12 @@ impl LogPosition {
         LogPosition { offset, leader_epoch, ..self }
     }
 
-    /// Whether the position belongs to another topic than `id`. That is false if either id is unknown.
+    /// Whether the position's topic id differs from `id`. Returns `false` if either id is unknown.
     pub(crate) fn is_of_another_topic(self, id: Option<TopicId>) -> bool {
         self.topic_id.zip(id).is_some_and(|(ours, other)| ours != other)
     }
 
-    /// Ties the position to a topic. Returns `None` if it belongs to another.
+    /// Fills in the topic id if the position has none. Returns `None` if the position has a different id.
     pub(crate) fn in_topic(self, id: Option<TopicId>) -> Option<LogPosition> {
         if self.is_of_another_topic(id) {
             return None;

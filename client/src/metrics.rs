@@ -14,10 +14,10 @@ const RATE_WINDOW: Duration = Duration::from_secs(10);
 #[non_exhaustive]
 pub struct Metrics {
     /// The sum of all partitions. It includes the partitions that are no longer in `topics`, and a consumer's
-    /// errors of no partition, such as failed commits.
+    /// errors that belong to no partition, such as failed commits.
     pub total: PartitionMetrics,
-    /// By topic and partition: those that a producer has written to within `metadata.max.idle.ms`, or that a
-    /// consumer has now.
+    /// The metrics by topic and partition. A producer lists the topics that it has written to within
+    /// `metadata.max.idle.ms`, and a consumer lists its assigned partitions.
     pub topics: BTreeMap<String, BTreeMap<i32, PartitionMetrics>>,
 }
 
@@ -29,18 +29,18 @@ pub struct PartitionMetrics {
     pub records: u64,
     /// The bytes of the batches that were delivered or fetched, as compressed on the wire.
     pub bytes: u64,
-    /// The average since an earlier snapshot that is at least ten seconds old, or else since the start.
+    /// The average rate since an earlier snapshot that is at least ten seconds old, or else since the start.
     pub records_per_second: f64,
-    /// The average over the same time.
+    /// The average rate over the same period as `records_per_second`.
     pub bytes_per_second: f64,
     /// The records that a producer has failed to deliver, or the errors that a consumer has reported.
     pub errors: u64,
     /// The failed attempts to send a batch or to fetch, after which the client has tried again.
     pub retries: u64,
-    /// The bytes of `buffer.memory` in use, or those of fetched responses that are not read to their end.
+    /// A producer's bytes of `buffer.memory` in use, or a consumer's bytes of unfinished fetch responses.
     pub queued_bytes: u64,
-    /// The offsets from a consumer's position to the last known end. `None` for a producer, and while it is
-    /// unknown in any partition of a sum.
+    /// The number of offsets between a consumer's position and the last known end offset. It is `None` for a
+    /// producer, and a sum is `None` while the lag of any of its partitions is unknown.
     pub lag: Option<u64>,
 }
 

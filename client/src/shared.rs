@@ -21,7 +21,7 @@ pub(crate) struct Shared {
     pub(crate) custom_partitioner: Option<CustomPartitioner>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
-    /// The last known coordinator of each group and, separately, of each transactional id.
+    /// The last known coordinators: by group id at index 0, and by transactional id at index 1.
     pub(crate) coordinators: [Mutex<BTreeMap<String, Broker>>; 2],
     _stop_on_drop: DropGuard,
 }

@@ -1,4 +1,4 @@
-//! Which other controllers there are, where they listen, and which are connected.
+//! Tracks the other controllers: their ids, their endpoints, and which of them are connected.
 //!
 //! The voters are *static* if they come from `controller.quorum.voters`, and *dynamic* if their endpoints are
 //! stored in the log.
@@ -17,7 +17,7 @@ use minikafka_model::ControllerId;
 use minikafka_raft::{Endpoints, Raft};
 use parking_lot::Mutex;
 
-/// What a controller said about itself when it connected.
+/// What a peer reported about itself in the first message of its stream.
 #[derive(Debug)]
 pub(crate) struct Handshake {
     /// Its highest level of `minikafka.version`.
@@ -62,7 +62,7 @@ impl State {
             return self.configured.clone();
         }
 
-        // The log has only the ids of static voters. One that was not discovered gets an empty endpoint.
+        // For static voters, the log has ids but no endpoints. An undiscovered voter gets an empty endpoint.
         let discovered = |id: &ControllerId| (*id, self.discovered.get(id).cloned().unwrap_or_default());
         self.committed_voters.iter().map(discovered).collect()
     }
@@ -144,7 +144,7 @@ impl AddressBook {
         state.incoming.iter().any(|(id, stream)| is_open(stream) && !is_reached(id))
     }
 
-    /// The endpoints at which a controller may be, the most likely first.
+    /// The endpoints to try when connecting to a controller, the most likely first.
     pub(crate) fn candidates(&self, id: ControllerId) -> Vec<String> {
         let state = self.0.lock();
         let mut candidates: Vec<String> = Vec::new();
@@ -182,7 +182,7 @@ impl AddressBook {
         self.0.lock().handshake(id)
     }
 
-    /// Records an incoming stream, until the result is dropped or the controller connects again.
+    /// Records an incoming stream. The entry lasts until the result is dropped or the peer connects again.
     #[must_use]
     pub(crate) fn record_incoming(&self, id: ControllerId, handshake: Handshake) -> Arc<Handshake> {
         let handshake = Arc::new(handshake);
@@ -192,7 +192,7 @@ impl AddressBook {
         handshake
     }
 
-    /// Records an outgoing stream, until the result is dropped.
+    /// Records an outgoing stream. The entry lasts until the result is dropped.
     #[must_use]
     pub(crate) fn record_outgoing(&self, id: ControllerId, endpoint: &str) -> Arc<str> {
         let endpoint = Arc::from(endpoint);

@@ -98,8 +98,8 @@ pub(crate) fn without_throttle_time(response: Response) -> (Response, i32) {
     }
 }
 
-/// Encodes the response to an admin command. Any other response is returned as the error, as are
-/// `Refused` and `Throttled`, which the caller must have handled.
+/// Encodes the response to an admin command. Returns the response itself as the error if it belongs to
+/// another kind of command, or is `Refused` or `Throttled`, which the caller must have handled.
 pub(crate) fn encode_response(response: Response) -> Result<admin_response::Answer, Response> {
     use admin_response::Answer as Reply;
     let outcomes = |outcomes: Vec<wire::Outcome>| Reply::Outcomes(wire::Outcomes { outcomes });

@@ -99,8 +99,8 @@ impl ClusterService {
     ///
     /// A cluster is *founded* when its voters all start with empty directories. That can happen twice under
     /// the same cluster id, and the founding tells the two clusters apart. A caller of another founding is
-    /// remembered for the diagnostics. `claimant` wraps its node id to say what kind of node it is, for
-    /// example a broker that sends heartbeats.
+    /// remembered for the diagnostics. `claimant` builds that record from the node id, and says what kind of
+    /// node the caller is, for example a broker that sends heartbeats.
     fn check_caller_as(
         &self,
         claimant: fn(i32) -> Claimant,
@@ -129,7 +129,7 @@ impl ClusterService {
 
         let founding = decode_founding(&caller.founding);
         // Unlike other statuses, this one does not name the active controller. The caller would follow that
-        // redirect, deeper into a cluster to which it does not belong.
+        // redirect to another controller of a cluster to which it does not belong.
         self.shared.check_founding(claimant(them), founding).map_err(|message| wire::Status {
             error_code: ErrorCode::InconsistentClusterId.code().into(),
             message,
@@ -200,7 +200,7 @@ impl ClusterService {
         }
     }
 
-    /// Completes once the Raft thread is stalled, so that the other voters may have elected a new leader.
+    /// Completes once the Raft thread is stalled and there are other voters, which may elect a new leader.
     async fn wait_for_stall(&self) {
         while !self.shared.may_be_left_behind() {
             tokio::time::sleep(STALL_CHECK_INTERVAL).await;
@@ -451,7 +451,7 @@ fn describe_broker(broker: BrokerId, contact: &Contact) -> wire::QuorumReplica {
     }
 }
 
-/// The id that a caller gives for itself, or -1 if the request has no caller. It serves to match injected
+/// The id that a caller gives for itself, or -1 if the request has no caller. It is used to match injected
 /// faults before the caller has been validated.
 fn unchecked_broker_id(caller: Option<&wire::Caller>) -> BrokerId {
     BrokerId(caller.map_or(-1, |caller| caller.node_id))
@@ -518,7 +518,7 @@ impl Cluster for ClusterService {
                     .map(|registration| registration.epoch.0);
                 wire::HeartbeatResponse { status: Some(refused), registered_epoch, ..Default::default() }
             }),
-            // The caller may belong to another cluster, where this one's broker epochs mean nothing.
+            // Omit the registered epoch, because the caller may belong to another cluster.
             Err(refused) => wire::HeartbeatResponse { status: Some(refused), ..Default::default() },
         };
 
@@ -632,7 +632,7 @@ impl Cluster for ClusterService {
             }
             Err(refused) => {
                 let body = Some(wire::metadata_chunk::Body::Refused(refused));
-                // The channel is new and empty.
+                // The channel is new and empty, so the message fits.
                 let _fits = chunks.try_send(Ok(wire::MetadataChunk { body }));
             }
         }

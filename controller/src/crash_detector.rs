@@ -1,7 +1,7 @@
 //! Detects brokers whose process has exited (`minikafka.fast.failover.enable`).
 //!
 //! The controller keeps an idle HTTP/2 connection to each unfenced broker. When a process exits, its kernel
-//! closes that connection and refuses the next. A pause or packet loss causes only silence, which is left to
+//! closes that connection and refuses new ones. A pause or packet loss causes only silence, which is left to
 //! the session timeout. Standby controllers watch too, so that a broker which dies together with the active
 //! controller is fenced right after the election.
 
@@ -87,9 +87,9 @@ impl CrashDetector {
                     tracing::info!("Watching broker {id} with broker epoch {} at {socket}", broker.epoch);
                     wait_until_closed(connection).await;
 
-                    // Only the same IP address is probed, because the host name may have moved since.
+                    // Only the same IP address is probed, because the name may now resolve to another.
                     if self.has_crashed(&target.clone().only_at(socket)).await {
-                        // If the queue is full, the session timeout applies.
+                        // If the queue is full, the report is lost and the session timeout fences the broker.
                         self.queue.try_send(Work::BrokerCrashed(id, broker.epoch));
                     }
                 }
@@ -103,8 +103,8 @@ impl CrashDetector {
         }
     }
 
-    /// Waits until the address refuses a connection while this controller is active. Returns false if another
-    /// node takes the address first, whose exit would say nothing about this broker.
+    /// Returns true once the address refuses a connection while this controller is active. Returns false if
+    /// another node takes the address first, because that node's exit would say nothing about this broker.
     async fn has_crashed(&self, target: &Target) -> bool {
         loop {
             match connect(target).await {

@@ -204,8 +204,8 @@ impl Witness for DiagnosticsService {
     ///
     /// 1. A request for this node's identity. Only this kind is open to callers of another cluster.
     /// 2. A `LeaseRequest`, with which `safe-to-stop` reserves the right to stop a node.
-    /// 3. A `RelayedQuery`, which this controller passes on through its own connections to the nodes.
-    /// 4. Any other question is a query for this controller's state.
+    /// 3. A `RelayedQuery`, which this controller forwards to a node that the caller cannot reach.
+    /// 4. A query for this controller's state. Any other request is parsed as this kind.
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let request = request.get_ref();
         let node = Node::Controller(self.shared.id.to_string());

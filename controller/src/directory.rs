@@ -1,4 +1,4 @@
-//! The lock of the metadata directory, and the errors about its ownership.
+//! Locks the metadata directory, and defines the errors for a directory that cannot be used.
 
 use std::path::PathBuf;
 
@@ -53,7 +53,7 @@ pub enum DirectoryProblem {
         /// The node id in the configuration.
         configured: i32,
     },
-    /// A first start without a cluster id.
+    /// The directory is new, and no cluster id is configured.
     #[error(
         "{} is new, and no cluster id is given: set minikafka.cluster.id (or CLUSTER_ID) to the same \
          value on all nodes",

@@ -81,9 +81,8 @@ impl Discovery {
                     addresses.set_discovered_leader(Some((ControllerId(id), active_endpoint)));
                     has_found = true;
                 }
-                // A status carries a founding (the identity of one start of a cluster from empty directories)
-                // only if the server has refused us, because it belongs to another cluster with the same
-                // cluster id.
+                // The server has refused us, because it belongs to another cluster with the same cluster id.
+                // Only that refusal carries a founding, which tells such clusters apart (see `handshake.rs`).
                 Ok(status) if !status.founding.is_empty() => {
                     reasons.push(format!("{server}: {}", status.message));
                 }
@@ -94,8 +93,8 @@ impl Discovery {
         if has_found { Ok(()) } else { Err(reasons) }
     }
 
-    /// Sends DescribeQuorum and returns only its status, in which a standby also names the leader. Records
-    /// which controller listens at `server`.
+    /// Sends DescribeQuorum and returns only its status, which names the leader even if a standby responds.
+    /// Also records which controller listens at `server`.
     async fn query(&self, server: &str) -> Result<Status, String> {
         let shared = &self.shared;
         let node = Node::Controller(server.to_owned());

@@ -5,8 +5,8 @@
 //! entries, and the commit offset while it is idle. Each broker has its own task, so a slow broker delays
 //! only itself.
 //!
-//! Standby controllers serve these streams too. One that falls out of sync with the leader ends its streams
-//! with NOT_CONTROLLER, so that the brokers reconnect to another controller.
+//! Standby controllers serve these streams too. A standby that falls out of sync with the leader ends its
+//! streams with NOT_CONTROLLER, so that the brokers reconnect to another controller.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,7 +61,7 @@ struct Stream {
     chunks: Chunks,
     /// When this controller was last seen in sync with a leader, or else when the stream opened.
     last_in_sync: Instant,
-    /// The voters that the broker was sent last.
+    /// The voters that were last sent to the broker.
     sent_voters: Endpoints,
 }
 
@@ -78,7 +78,7 @@ impl Stream {
     /// Sends the next entries or a snapshot. If there are none, it waits for a change, at most for
     /// [`PROGRESS_INTERVAL`].
     async fn send_next(&mut self) -> Result<(), StreamEnded> {
-        // Subscribing comes before reading the feed, so that no change after the read is missed.
+        // Subscribe before reading the feed, so that no change after the read is missed.
         let mut feed_changes = self.shared.feed_end.subscribe();
         let mut status_changes = self.shared.status_changes.subscribe();
 

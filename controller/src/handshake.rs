@@ -79,14 +79,14 @@ pub(crate) fn check(
     }
 
     let id = ControllerId(them);
-    // A refused peer is remembered as a `Claimant`. An active controller that counts this one among its
-    // voters is the most serious kind, because it shows that the other cluster has a quorum.
+    // A peer of another founding is remembered as a `Claimant`. An active controller that counts this one
+    // among its voters is the most serious kind, because it shows that the other cluster has a quorum.
     let claimant = if hello.leads_receiver { Claimant::Leader(id) } else { Claimant::Controller(id) };
     shared.check_founding(claimant, founding)?;
 
     // An older release sends no founding, so it has passed the check above. But it can only run in a cluster
-    // whose founding has no id. Unless it is one of our static voters, check it as if it had sent such a
-    // founding.
+    // whose founding has no id. If our voters are static and it is not one of them, check it as if it had
+    // sent such a founding.
     let is_older_release = hello.max_feature_level < IDENTITY_LEVEL.into();
     if is_older_release && !shared.addresses.is_dynamic() && !shared.addresses.voters().contains_key(&id) {
         shared.check_founding(Claimant::OlderRelease(id), Some(Founding::WITHOUT_ID))?;

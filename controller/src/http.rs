@@ -38,7 +38,7 @@ fn waiting_for(published: &PublishedState) -> Option<String> {
 }
 
 impl HttpHandler for ControllerHttpHandler {
-    /// The first reason why this controller is not ready. Empty if it is ready.
+    /// Returns the first reason why this controller is not ready, or an empty list if it is ready.
     fn not_ready_because(&self) -> Vec<String> {
         let id = self.shared.id;
         if let Some(why) = self.shared.failed.borrow().clone() {
@@ -196,7 +196,8 @@ impl ControllerHttpHandler {
         hosts
     }
 
-    /// A summary of the committed metadata, with each broker's session and its last heartbeat in its epoch.
+    /// A summary of the committed metadata, with each broker's session and the last heartbeat that the broker
+    /// sent in its current broker epoch.
     fn controller_state(&self, published: &PublishedState) -> Value {
         let image = &published.image;
         let now = self.shared.clock.mono();

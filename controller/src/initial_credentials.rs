@@ -18,7 +18,7 @@ pub(crate) enum InvalidEntry {
 
 /// Parses entries that are separated by semicolons, and hashes each password with a new salt.
 pub(crate) fn records(text: &str) -> Result<Vec<Record>, InvalidEntry> {
-    // A password may contain a semicolon, so only one after a closing bracket ends an entry.
+    // A password may contain a semicolon, so only `];` ends an entry.
     let entries = text.trim().split_inclusive("];");
     entries.zip(1..).map(|(entry, position)| parse_entry(entry, position)).collect()
 }

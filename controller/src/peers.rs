@@ -30,7 +30,7 @@ use crate::{handshake, raft_codec};
 
 /// The capacity of a peer's send queue. When it is full new messages are dropped, and Raft retransmits.
 const SEND_QUEUE_CAPACITY: usize = 256;
-/// How soon a broken connection is tried again.
+/// The pause before reconnecting to a peer.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 /// The connect timeout for each round trip. It equals the default timeout of a request between Kafka's
 /// voters.
@@ -42,9 +42,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between pings on a silent connection.
 const KEEPALIVE: Duration = Duration::from_secs(1);
-/// The number of different refusals that are logged per period. A refused peer keeps reconnecting.
+/// The most distinct refusals that are logged per `WarningLimiter` period. A refused peer keeps reconnecting.
 const MAX_REFUSALS_LOGGED: usize = 16;
-/// The largest HTTP/2 frame. It is sized for snapshots, whose transfer small frames slow by a fifth or more.
+/// The largest HTTP/2 frame. It is sized for snapshots: small frames slow their transfer by a fifth or more.
 pub(crate) const HTTP2_FRAME_BYTES: u32 = 256 << 10;
 
 /// The callback for transport events. Must not block.
@@ -99,7 +99,6 @@ impl Peers {
     pub(crate) fn send(&self, to: ControllerId, message: &Message) {
         if let Some(queue) = self.queues.get(&to) {
             let founding = encode_founding(self.shared.identity.founding());
-            // A full or closed queue is a lost message.
             let _lost = queue.try_send(Envelope { founding, ..raft_codec::encode(message) });
         }
     }
@@ -125,7 +124,7 @@ impl Link {
                     break;
                 };
 
-                // A repeated error is logged once, or a peer that is down would fill the log.
+                // A repeated error is logged only once. Otherwise a peer that is down would fill the log.
                 let previous_error = last_errors.insert(endpoint, why.clone());
                 if previous_error.as_ref() != Some(&why) {
                     tracing::info!(
@@ -265,7 +264,8 @@ impl Raft for RaftService {
     }
 }
 
-/// Passes on a peer's messages until it exits or disconnects. Fails at an invalid message.
+/// Forwards a peer's messages to the Raft thread until the stream ends. Returns an error if a message is
+/// malformed, is a second handshake, or comes from another founding.
 async fn listen(
     shared: &Shared,
     peer: ControllerId,

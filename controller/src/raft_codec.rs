@@ -15,13 +15,13 @@ pub(crate) enum CodecError {
     /// A required field is absent.
     #[error("a Raft message is missing the field {0}")]
     Missing(&'static str),
-    /// An id that is not sixteen bytes.
+    /// A directory id is not 16 bytes long.
     #[error("a Raft message carries an id of {0} bytes, expected 16")]
     BadId(usize),
-    /// A vote rejection reason that this version does not know.
+    /// A vote is refused for a reason that this version does not know.
     #[error("a Raft message refuses a vote for the unknown reason '{0}'")]
     UnknownRefusal(String),
-    /// An entry that does not decode.
+    /// An entry or a voter set cannot be decoded.
     #[error(transparent)]
     Payload(#[from] PayloadError),
 }
@@ -118,7 +118,7 @@ fn encode_snapshot_info(info: &SnapshotInfo) -> wire::SnapshotInfo {
     }
 }
 
-/// The message in an envelope; `None` for a handshake.
+/// Decodes the Raft message in an envelope. Returns `None` if the envelope holds a handshake.
 pub(crate) fn decode(envelope: wire::Envelope) -> Result<Option<Message>, CodecError> {
     let message = match envelope.body.ok_or(CodecError::Missing("body"))? {
         Body::Hello(_) => return Ok(None),

@@ -31,17 +31,17 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of brokers that refreshes are spread over once the metadata may be stale.
 const METADATA_SOURCES: usize = 3;
 
-/// How long refreshes may fail before a warning, which comes once in each outage.
+/// How long refreshes may fail before a warning is logged. Each outage logs one warning.
 const OUTAGE_BEFORE_WARNING: Duration = Duration::from_secs(1);
 
-/// How many brokers of a response are looked up before they are needed. Each look-up takes a thread.
+/// How many of a response's broker host names are resolved in advance. Each DNS lookup takes a thread.
 const PREFETCHED_NAMES: usize = 32;
 
 /// The longest topic name that a request may contain. Kafka closes the connection on a longer string, so one
-/// such name would cost all topics their metadata.
+/// such name would make the refresh fail for all topics.
 const MAX_STRING_BYTES: usize = i16::MAX as usize;
 
-/// The first Metadata version whose leader epochs are used. Earlier versions report wrong ones during a
+/// The first Metadata version whose leader epochs are used. Earlier versions report wrong epochs during a
 /// reassignment.
 const FIRST_WITH_RELIABLE_EPOCHS: i16 = 9;
 
@@ -98,7 +98,7 @@ impl MetadataCache {
         self.state.borrow().requested
     }
 
-    /// The error of the last refresh, if the brokers rejected this client or no refresh will follow.
+    /// Returns the error of the last refresh if authentication failed or the refresh task has ended.
     pub(crate) fn lasting_failure(&self) -> Option<Error> {
         self.state
             .borrow()
@@ -225,7 +225,7 @@ impl MetadataCache {
     async fn refresh_loop(&self) {
         let backoff = Backoff::new(self.config.retry_backoff, self.config.retry_backoff_max);
         let mut failures = 0;
-        // The time from which a failure causes the outage warning. It is `None` once that has been logged.
+        // A failure after this time logs the outage warning, and sets this to `None`.
         let mut warn_at = None;
         loop {
             let expired = tokio::time::sleep(self.config.metadata_max_age);
@@ -373,7 +373,7 @@ impl MetadataCache {
             select! {
                 Some((index, result)) = calls.next() => match result {
                     Ok(response) => {
-                        // The brokers that got the request earlier have taken too long.
+                        // Close the connections that got the request earlier and have still not responded.
                         tried[..index].iter().for_each(|slow| slow.close("a response is overdue"));
                         return Ok((tried.swap_remove(index), response));
                     }
@@ -388,8 +388,8 @@ impl MetadataCache {
         }
     }
 
-    /// Connects to any broker. Known brokers are preferred to bootstrap servers, and open connections to new
-    /// ones.
+    /// Connects to any broker. Known brokers are preferred to bootstrap servers, and an open connection is
+    /// preferred to a new one.
     pub(crate) async fn any(&self) -> Result<Arc<Connection>, Error> {
         self.any_except(&[]).await
     }
@@ -496,20 +496,21 @@ impl Drop for RefreshTaskGuard {
     }
 }
 
-/// Whether a topic's error is permanent. As in the Java client, only an invalid name or an authorization failure is.
+/// Whether a topic's error is permanent: as in the Java client, an invalid name or an authorization failure.
 pub(crate) fn is_topic_refused(error: &Error) -> bool {
     matches!(error.kafka_code(), Some(ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed))
 }
 
 /// Whether to stop waiting for a topic because of `error`. An authorization failure counts only if it comes
-/// from a refresh during this wait (`is_fresh`), because the permission may have been granted since an older
-/// one.
+/// from a refresh during this wait (`is_fresh`), because the permission may have been granted since an
+/// earlier refresh.
 fn is_final(error: &Error, is_fresh: bool) -> bool {
     let is_invalid_name = error.kafka_code() == Some(ErrorCode::InvalidTopicException);
     is_invalid_name || (is_fresh && is_topic_refused(error))
 }
 
-/// Applies the per-broker timeout. The error is `None` if it expires, and the pool then goes on connecting.
+/// Waits up to `ATTEMPT_TIMEOUT` for a connection. `Err(None)` means a timeout, after which the pool keeps
+/// connecting in the background.
 async fn with_attempt_timeout(
     connecting: impl Future<Output = Result<Arc<Connection>, Error>>,
 ) -> Result<Arc<Connection>, Option<Error>> {

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How a topic is used, which determines auto-creation, and how long it is tracked.
+/// How a topic is used. This determines how long the topic is tracked, and whether it is auto-created if
+/// `allow.auto.create.topics` permits that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Interest {
     /// A lookup, which never creates the topic.
     Lookup,
-    /// A consumer, which creates the topic only if it is missing at first (`allow.auto.create.topics`).
+    /// A consumer, which auto-creates the topic only if the cache did not track it before.
     Read,
-    /// A producer that lacks the topic, and creates it if it is missing.
+    /// A producer that has no metadata for the topic, and auto-creates the topic if it does not exist.
     Write,
-    /// A producer that already has the topic's metadata. It does not create the topic, and only keeps it from
-    /// being forgotten as idle.
+    /// A producer that is still using the topic. This only keeps the topic from being forgotten as idle.
     KeepWriting,
 }
 
@@ -26,7 +26,7 @@ struct Tracked {
     creates: bool,
     /// Whether a consumer or a lookup has used the topic. It is then not forgotten when it is idle.
     is_read: bool,
-    /// When a producer has last used the topic.
+    /// When a producer last used the topic.
     last_write: Option<Instant>,
 }
 
@@ -87,7 +87,7 @@ impl TrackedTopics {
         self.topics.get(topic).is_some_and(|tracked| tracked.is_written_within(self.max_idle))
     }
 
-    /// Each topic, and whether to create it if it is missing.
+    /// Returns each topic with its auto-creation flag, which the caller clears once the topic exists.
     pub(super) fn creations(&mut self) -> impl Iterator<Item = (&String, &mut bool)> {
         self.topics.iter_mut().map(|(name, tracked)| (name, &mut tracked.creates))
     }

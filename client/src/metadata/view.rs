@@ -136,17 +136,17 @@ impl ClusterView {
         }
     }
 
-    /// A topic that is known and has no error.
+    /// Returns a topic's metadata, or `None` if the topic is unknown, has an error or has no partitions.
     pub fn topic(&self, name: &str) -> Option<&TopicView> {
         self.topics.get(name).filter(|topic| topic.error.is_none() && !topic.partitions.is_empty())
     }
 
-    /// A partition that is known.
+    /// Returns a partition's metadata, or `None` if it is unknown or its topic has an error.
     pub fn partition(&self, topic: &str, partition: PartitionIndex) -> Option<&PartitionView> {
         self.topic(topic)?.partitions.get(&partition)
     }
 
-    /// The leader of a partition, if it is known and alive.
+    /// Returns a partition's leader, or `None` if it has no known leader or the leader is not in `brokers`.
     pub fn leader(&self, topic: &str, partition: PartitionIndex) -> Option<&Broker> {
         self.brokers.get(&self.partition(topic, partition)?.leader?)
     }

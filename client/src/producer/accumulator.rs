@@ -30,7 +30,7 @@ use crate::metadata::{ClusterView, TopicView};
 use crate::metrics::Metrics;
 use crate::record::Record;
 
-/// A leader recognizes the retry of only this many of a producer's latest batches.
+/// How many of a producer's latest batches a leader remembers per partition, to recognize their retries.
 const DEDUPLICATED_BATCHES: usize = 5;
 
 /// The producer id and epoch under which an idempotent producer numbers its records.
@@ -74,11 +74,11 @@ pub(super) struct Queue {
     pub(super) to_retry: VecDeque<Batch>,
     /// Batches awaiting a response.
     pub(super) in_flight: Vec<InFlight>,
-    /// The id of the topic in the metadata of the last plan, or zero.
+    /// The topic's id as of the last call of `Accumulator::plan`, or zero if it is unknown.
     pub(super) topic_id: Uuid,
     /// The producer id and epoch of this partition's sequences.
     pub(super) identity: Option<Identity>,
-    /// The first sequence of the next batch that is sent without one.
+    /// The sequence number to assign to the first record of the next batch.
     pub(super) next_sequence: Sequence,
     /// The last [`DEDUPLICATED_BATCHES`] batches that were given sequences, oldest first.
     recently_sequenced: VecDeque<Order>,
@@ -87,7 +87,7 @@ pub(super) struct Queue {
     pub(super) established: bool,
     /// The size of the last batch, used to preallocate the next.
     last_batch_size: usize,
-    /// Whether a batch that had sequences of this epoch has failed.
+    /// Whether a batch with sequence numbers has failed since the last epoch bump, which may leave a gap.
     pub(super) has_lost_batch: bool,
     /// The sequences have a gap. They restart in a new epoch once nothing is in flight.
     pub(super) needs_epoch_bump: bool,
@@ -178,7 +178,7 @@ pub(crate) struct Accumulator {
     pub(super) sticky: Sticky,
     /// The number that the next new batch gets, in whichever partition. The first is 1.
     next_batch_number: u64,
-    /// A lower bound on the creation time of incomplete batches. It spares most searches for expired ones.
+    /// A lower bound on the creation time of incomplete batches. It lets `expire` skip most scans.
     oldest: Option<Instant>,
     /// The number of the newest batch at the last flush. Batches up to this number ignore `linger.ms`.
     flush_upto: Option<u64>,
@@ -194,7 +194,7 @@ pub(crate) struct Accumulator {
     /// The topics that meet `require.min.insync.replicas`, as checked by `min_isr.rs`. The batches of other
     /// topics are held back. `None` if that key is not set.
     pub(super) strong_topics: Option<BTreeSet<Arc<str>>>,
-    /// The effective `min.insync.replicas` by topic, and when it was requested. Only errors report it.
+    /// The effective `min.insync.replicas` by topic, and when it was requested. It is used in error messages.
     pub(super) min_isr: BTreeMap<Arc<str>, (u16, Instant)>,
     /// When the cached metadata was requested.
     pub(super) metadata_requested: Option<Instant>,
@@ -290,7 +290,7 @@ impl Accumulator {
         !self.in_flight.is_empty() && self.in_flight.values().all(|count| *count >= self.rules.max_in_flight)
     }
 
-    /// Ends the linger time of all existing batches. Returns the order to pass to [`Self::is_resolved`].
+    /// Ends the linger time of all existing batches. Returns the value to pass to [`Self::is_resolved`].
     pub(crate) fn flush(&mut self) -> Order {
         let latest = self.next_batch_number - 1;
         self.flush_upto = Some(latest);
@@ -333,8 +333,8 @@ impl Accumulator {
         }
     }
 
-    /// Fails the queued batches of one topic, or of all. `cause` is the error of a request without which they cannot be
-    /// sent. Returns the bytes of memory freed.
+    /// Fails the queued batches of `topic`, or of all topics if it is `None`. `cause` is the error of a
+    /// request that they depended on, such as InitProducerId. Returns the bytes of buffer memory freed.
     pub(crate) fn fail_queued(
         &mut self,
         topic: Option<&str>,
@@ -354,8 +354,9 @@ impl Accumulator {
         queued.iter().map(|batch| batch.reserved).sum()
     }
 
-    /// Fails the expired batches and plans at most one request per broker. Repeat it until it has no jobs or
-    /// the brokers are saturated. `short_of_memory` means that a `send` is waiting for buffer memory.
+    /// Fails the expired batches and plans at most one request per broker. Call it again until the plan has
+    /// no jobs or the brokers are saturated. `short_of_memory` means that a `send` is waiting for buffer
+    /// memory.
     pub(crate) fn plan(&mut self, view: &ClusterView, now: Instant, short_of_memory: bool) -> Plan {
         let mut plan = Plan::default();
 
@@ -479,7 +480,8 @@ impl Accumulator {
         queued.iter().map(|batch| batch.reserved).sum()
     }
 
-    /// Fails a batch that timed out in its queue. If it was never attempted, its error names what it has waited for.
+    /// Fails a batch that timed out in its queue. If it was never attempted, its error says whether it was
+    /// waiting for a producer id or for the topic's `min.insync.replicas`.
     fn expire_queued(&mut self, batch: &Batch, view: &ClusterView) {
         let awaits_min_isr_check =
             self.strong_topics.as_ref().is_some_and(|strong| !strong.contains(&batch.topic));
@@ -532,7 +534,7 @@ impl Accumulator {
         self.fail_deliveries(&FailedBatch::batch(batch), why, view);
     }
 
-    /// Resolves a batch's deliveries with an error and counts its records unless it has a result already.
+    /// Resolves a batch's deliveries with an error and counts its records, unless it already has a result.
     fn fail_deliveries(&mut self, batch: &FailedBatch, why: GaveUp, view: &ClusterView) {
         let FailedBatch { topic, partition, order, count, outcome } = batch;
         let min_isr = self.min_isr.get(topic).copied();
@@ -678,7 +680,7 @@ impl Queue {
     }
 
     /// Rewinds the next sequence to the start of a failed batch, if no later sequences were assigned. That
-    /// avoids a gap, which would take an epoch bump.
+    /// avoids a gap, which would require an epoch bump.
     pub(super) fn reclaim_sequences(&mut self, batch: &Batch) {
         if let Some(stamp) = batch.stamp
             && self.identity == Some(Identity::of(stamp))
@@ -715,8 +717,8 @@ impl Queue {
         }
     }
 
-    /// Returns which batch may be sent, if any. If one waits only for its backoff or linger time, the plan
-    /// gets a wake-up for it.
+    /// Returns which batch may be sent, if any. If a batch waits only for its backoff or linger time, this
+    /// sets a wake-up time in `plan`.
     fn next_to_send(
         &self,
         rules: &Rules,
@@ -815,9 +817,9 @@ impl Queue {
     /// Whether one more batch would push one that is still in flight out of the five that the leader
     /// remembers for deduplication. Limiting the number in flight is not enough:
     ///
-    /// 1. The old leader replicates a batch, but is slow to respond that it no longer leads.
-    /// 2. The new leader stores five more, one after the other.
-    /// 3. It refuses the retry as out of order, and the batch is stored again in the next epoch.
+    /// 1. The old leader replicates batch A, but is slow to respond that it no longer leads.
+    /// 2. The new leader stores five more batches, one after the other, and so forgets A.
+    /// 3. It refuses the retry of A as out of order, and A is stored a second time in the next epoch.
     fn would_exceed_deduplication_window(&self) -> bool {
         self.recently_sequenced.len() == DEDUPLICATED_BATCHES
             && self.in_flight.iter().any(|sent| sent.order <= self.recently_sequenced[0])

@@ -43,7 +43,7 @@ pub(crate) struct Batch {
     pub(crate) attempts_at_last_broker: u32,
     /// The end of the retry backoff.
     pub(crate) not_before: Option<Instant>,
-    /// Id, epoch and first sequence, once it was sent by an idempotent producer.
+    /// The producer id, epoch and first sequence. An idempotent producer sets them at the first attempt.
     pub(crate) stamp: Option<ProducerStamp>,
     content: Content,
     count: u32,
@@ -130,7 +130,7 @@ impl Batch {
     /// retry reuses those bytes, with a new header if the epoch was bumped.
     ///
     /// # Errors
-    /// Compression fails.
+    /// Returns an error if the records cannot be compressed.
     pub(crate) fn encode(&mut self, compression: Compression) -> Result<Bytes, String> {
         let encoded = match &mut self.content {
             Content::Encoded { bytes, stamp } if *stamp == self.stamp => return Ok(bytes.clone()),
@@ -152,7 +152,7 @@ impl Batch {
         }
         let bytes = self.encode(compression).ok()?;
 
-        // The halves keep the attempts and the creation time, and with it the delivery deadline.
+        // The halves keep the history of failed attempts, and the creation time that sets their deadline.
         let half_from = |index: u32| {
             let order = Order { first_record: self.order.first_record + index, ..self.order };
             let half = Batch::new(self.topic.clone(), self.partition, order, self.created, 0);

@@ -20,7 +20,7 @@ use crate::metadata::ClusterView;
 
 /// The backoff is divided by this after an error that usually clears within milliseconds.
 const SHORT_BACKOFF_DIVISOR: u32 = 8;
-/// One epoch bump should cure a sequence error. A batch that has had more attempts than this backs off.
+/// One epoch bump should fix a sequence error. A batch that has had more attempts than this backs off.
 const MAX_ATTEMPTS_WITHOUT_BACKOFF: u32 = 2;
 
 /// The result of sending one batch.
@@ -44,12 +44,12 @@ pub(crate) enum BatchResponse {
     Invalid {
         /// The error, with the message of the first such record.
         error: BrokerError,
-        /// Those records.
+        /// The invalid records.
         records: InvalidRecords,
     },
     /// The request was sent, but no response arrived.
     NoAnswer(Error),
-    /// It was not sent.
+    /// The request was not sent.
     NotSent(Error),
     /// The records could not be encoded.
     Unsendable(String),
@@ -216,8 +216,8 @@ impl Accumulator {
             return normal;
         }
 
-        // With few `retries`, the short backoff would use them up sooner and fail the batch earlier. So it
-        // applies only if the remaining retries still last for the whole delivery timeout.
+        // If `retries` is small, the short backoff would use them up sooner and fail the batch earlier. So it
+        // is used only if the remaining retries still last for the whole delivery timeout.
         let short = normal / SHORT_BACKOFF_DIVISOR;
         let retries_left = self.rules.retries.saturating_sub(batch.attempts);
         let retries_outlast_timeout = short.saturating_mul(retries_left) >= self.rules.delivery_timeout;
@@ -308,8 +308,8 @@ impl Accumulator {
 
     /// Handles a batch whose sequence or epoch the leader did not expect.
     ///
-    /// If earlier batches are in flight or await a retry, they will fill the gap. Otherwise no later batch
-    /// of this epoch can be stored, so the sequences must restart. In a transaction, that takes an abort.
+    /// If earlier batches are in flight or await a retry, they will fill the gap. Otherwise no later batch of
+    /// this epoch can be stored, so the sequences must restart. In a transaction, that requires an abort.
     fn handle_sequence_gap(&mut self, batch: &Batch) -> RetryDecision {
         let Some(queue) = self.queues.get_mut(&QueueKey::of(batch)) else {
             return RetryDecision::RetryWithoutBackoff;

@@ -17,7 +17,7 @@ pub struct Stored {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The offset, or `None` with acks=0.
+    /// The offset. It is `None` with acks=0, or if the response to a retry was `DUPLICATE_SEQUENCE_NUMBER`.
     pub offset: Option<Offset>,
     /// The producer's timestamp, or the broker's if the topic uses `LogAppendTime`.
     pub timestamp: WallMs,
@@ -38,14 +38,14 @@ impl fmt::Display for Stored {
 pub(crate) enum BatchResult {
     /// The batch was stored.
     Stored {
-        /// Offset of the first record, unless acks=0.
+        /// The offset of the first record, if the leader reported it.
         base: Option<Offset>,
         /// The broker's timestamp, with `LogAppendTime`.
         append_time: Option<WallMs>,
     },
-    /// Not delivered.
+    /// The batch was not delivered.
     Failed(ProduceError),
-    /// Split in two, because it was too large: records from `at` on are in the second.
+    /// The batch was too large, and was split in two. Each record gets the result of its half.
     Split {
         /// Index of the first record of the second half.
         at: u32,
@@ -72,7 +72,7 @@ struct State {
     sent: bool,
     /// Whether the batch was abandoned and must not be sent.
     given_up: bool,
-    /// One slot for each delivery that has waited for the result. It is `None` if that was dropped.
+    /// One slot for each delivery that has waited for the result. A dropped delivery leaves `None`.
     wakers: Vec<Option<Waker>>,
 }
 
@@ -230,8 +230,8 @@ impl Future for Delivery {
 impl Drop for Delivery {
     fn drop(&mut self) {
         if let Some(slot) = self.slot {
-            // The slot is emptied, not removed, because other deliveries hold positions in the list. It is
-            // missing if the batch has completed.
+            // The slot is emptied, not removed, because other deliveries hold positions in the list. The slot
+            // no longer exists if the batch has completed.
             if let Some(waker) = self.outcome.state().wakers.get_mut(slot) {
                 *waker = None;
             }

@@ -1,4 +1,4 @@
-//! Keeps the effective `min.insync.replicas` of topics, which determines what `acks=all` guarantees.
+//! Caches the effective `min.insync.replicas` of topics, which determines what `acks=all` guarantees.
 //!
 //! Each topic has a background task that looks the value up with DescribeConfigs. How often depends on
 //! `require.min.insync.replicas`. If that key is set, writes wait for a recent value, so the task renews it
@@ -23,14 +23,14 @@ use crate::metadata::TopicView;
 use crate::shared::Shared;
 use crate::watch;
 
-/// The longest backoff between failed lookups. A write that needs the value cuts it short.
+/// The longest backoff between failed lookups. A write that needs the value ends the backoff early.
 const MAX_IDLE_BACKOFF: Duration = Duration::from_secs(300);
 /// The shortest time for which a looked-up value is valid. Without this floor, `try_send` would never find a
 /// valid one under `metadata.max.age.ms=0`.
 pub(super) const MIN_LIFETIME: Duration = Duration::from_millis(200);
 /// The timeout of a lookup at a broker that uses ZooKeeper. While ZooKeeper is down, each request for a
-/// topic's settings holds one of the broker's few threads. So a producer has one such request at a time, and
-/// waits this long before it tries another.
+/// topic's settings holds one of the broker's few threads. So a producer has one such request in flight, and
+/// waits this long for the response before it tries another.
 const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The durability settings of a topic.
@@ -107,7 +107,8 @@ impl DurabilityCache {
         DurabilityCache { zookeeper_lane: shared.pool.own_lane().into(), shared, topics: Mutex::default() }
     }
 
-    /// Returns a topic's entry, and whether it is new. A new one needs a task that calls [`Self::maintain`].
+    /// Returns a topic's entry, and whether it is new. For a new entry, the caller must spawn
+    /// [`Self::maintain`].
     pub(super) fn entry(&self, topic: &str) -> (Arc<TopicEntry>, bool) {
         let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         match topics.get(topic) {
@@ -162,8 +163,8 @@ impl DurabilityCache {
                 Err(error) => Err(error),
             };
 
-            // Listen before the result is published, so that no signal is missed from a write that sees the
-            // result and needs a newer one.
+            // Register for the notification before publishing the result. A write may see the result and at
+            // once request a newer one.
             let wanted = entry.wanted.notified();
             let next_lookup_in = match result {
                 Ok(durability) => {
@@ -182,8 +183,8 @@ impl DurabilityCache {
                         return;
                     }
 
-                    // Always wait for the ordinary backoff. A longer one follows, which a write can cut
-                    // short.
+                    // Always wait for the retry backoff. Then wait for a longer one, which a write can end
+                    // early.
                     sleep(Backoff::new(config.retry_backoff, config.retry_backoff_max).pause(failures)).await;
                     failures = failures.saturating_add(1);
                     let initial_backoff =

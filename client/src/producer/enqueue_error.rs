@@ -10,7 +10,7 @@ use crate::error::Error;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnqueueError {
-    /// Larger than `max.request.size` or `buffer.memory`.
+    /// The record is larger than `max.request.size` or `buffer.memory`.
     #[error("the record takes up to {size} bytes, more than {key}={limit}")]
     TooLarge {
         /// An upper bound on the record's size in bytes.
@@ -73,7 +73,7 @@ pub enum EnqueueError {
     /// The producer was closed, or the runtime in which it was created has shut down.
     #[error("the producer is closed, or its runtime has shut down")]
     Closed,
-    /// A plain producer would write outside of any transaction.
+    /// `transactional.id` is set, but this is a plain producer, which would write outside of any transaction.
     #[error("transactional.id is set, but this producer does not use transactions")]
     NotTransactional,
     /// The custom partitioner panicked, or chose a partition that does not exist.

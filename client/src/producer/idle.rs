@@ -12,7 +12,7 @@ use super::state::ProducerState;
 use crate::metadata::Interest;
 
 impl ProducerState {
-    /// Keeps the metadata of the topics that have incomplete batches, however old those are.
+    /// Marks the topics that have incomplete batches as in use, so that the cache keeps their metadata.
     pub(super) fn keep_busy_topics(&self) {
         let busy = self.accumulator().busy_topics();
         busy.iter().for_each(|topic| self.shared.metadata_cache.track(topic, Interest::KeepWriting));
@@ -42,8 +42,8 @@ impl Accumulator {
         self.min_isr.retain(|topic, _| !is_idle(topic));
 
         // A queue holds its partition's next sequence. A new queue would begin at 0, which the leader could
-        // take for a duplicate, so dropping one bumps the epoch. A transactional producer keeps its queues,
-        // because only the coordinator can bump its epoch.
+        // mistake for a duplicate, so dropping a queue bumps the epoch. A transactional producer keeps its
+        // queues, because only the coordinator can bump its epoch.
         if self.rules.transactions.is_none() {
             let forgotten = self.queues.extract_if(.., |key, queue| queue.is_empty() && is_idle(&key.topic));
             if forgotten.count() > 0 {

@@ -1,4 +1,4 @@
-//! Reserves `buffer.memory` for records, in the order in which their sends have begun to wait.
+//! Reserves `buffer.memory` for records. Sends that must wait for memory are served in FIFO order.
 //!
 //! A semaphore has one permit for each free byte. A `send` does not wait on it directly: the semaphore
 //! assigns permits to its first waiter even if the application has stopped polling that future, and the

@@ -1,8 +1,8 @@
-//! The client's part in `acks` and the minimum ISR.
+//! Checks topics against `require.min.insync.replicas`, a client-side lower bound on their minimum ISR.
 //!
-//! Every Produce request carries the producer's `acks` (`worker.rs`), and a record counts as delivered only when the
-//! leader has responded, unless `acks=0`. With `acks=all`, the leader rejects the write while its ISR is smaller than
-//! the topic's `min.insync.replicas`.
+//! Every Produce request carries the producer's `acks` (`worker.rs`), and a record counts as delivered only
+//! when the leader has responded, unless `acks=0`. With `acks=all`, the leader rejects the write while its
+//! ISR is smaller than the topic's `min.insync.replicas`.
 //!
 //! A topic whose minimum is 1 can thus acknowledge a record that only its leader has. The producer looks each
 //! topic's minimum up (`durability.rs`), and logs a warning in that case. With
@@ -29,8 +29,8 @@ use crate::metadata::{ClusterView, Interest, TopicView};
 enum RecordCheck {
     Accepted,
     Refused(EnqueueError),
-    /// A new lookup must decide, because there is no recent one. `refusal` is the error that an older lookup
-    /// gives, if it gives any.
+    /// No lookup is recent enough to decide, so a new one is needed. `refusal` is the error with which an
+    /// older lookup would refuse the record, if any.
     Outdated {
         refusal: Option<EnqueueError>,
     },
@@ -109,8 +109,8 @@ impl ProducerState {
         self.accumulator().strong_topics = Some(passed);
     }
 
-    /// Decides whether a topic's queued batches are sent, wait or fail. The newest lookup is used however old
-    /// it is, because a recent one was already required when the records were accepted.
+    /// Decides whether a topic's queued batches are sent, wait or fail. The newest lookup is used whatever
+    /// its age, because the records were already checked against a recent lookup when they were accepted.
     fn check_topic_batches(self: &Arc<Self>, topic: &TopicView, required: u16) -> BatchCheck {
         let entry = self.track_min_isr(&topic.name);
         let lookups = entry.lookups.borrow();

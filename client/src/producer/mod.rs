@@ -106,7 +106,8 @@ impl Producer {
     /// metadata and for space in `buffer.memory`.
     ///
     /// # Errors
-    /// The record cannot be queued; see [`EnqueueError`]. Nothing was sent, as after cancelling the call.
+    /// Returns an [`EnqueueError`] if the record cannot be queued. Nothing is sent in that case, or if the
+    /// call is cancelled.
     pub async fn send(&self, record: Record) -> Result<Delivery, EnqueueError> {
         // A send loop on a single-threaded runtime must yield now and then, or it starves the sender task
         // until the buffer is full. tokio's cooperative budget decides when: `consume_budget` yields only
@@ -122,11 +123,12 @@ impl Producer {
 
     /// Sends a record and waits until it is delivered. If that fails, the error returns the record.
     ///
-    /// Concurrent calls share batches, as those of a web server's handlers do. Once the record is buffered,
-    /// cancelling the call does not cancel the write.
+    /// Concurrent calls, for example from a web server's handlers, share batches. Once the record is
+    /// buffered, cancelling the call does not cancel the write.
     ///
     /// # Errors
-    /// The record cannot be queued within `max.block.ms`, or then not delivered within `delivery.timeout.ms`.
+    /// Returns an error if the record is refused, cannot be queued within `max.block.ms`, or is not delivered
+    /// within `delivery.timeout.ms` after that.
     pub async fn send_and_wait(&self, record: Record) -> Result<Stored, SendError> {
         let may_buffer_at_once = true;
         let result = async { Ok(self.enqueue(&record, may_buffer_at_once).await?.await?) }.await;
@@ -139,7 +141,7 @@ impl Producer {
     async fn enqueue(&self, record: &Record, may_buffer_at_once: bool) -> Result<Delivery, EnqueueError> {
         if may_buffer_at_once && self.core.send_queue.is_empty_for(&record.topic) {
             match self.try_enqueue(record) {
-                // Time or newer metadata may cure these.
+                // Waiting or newer metadata may resolve these errors, so continue below.
                 Err(
                     EnqueueError::NotKnownYet { .. }
                     | EnqueueError::NoSuchPartition { .. }
@@ -177,8 +179,8 @@ impl Producer {
         self.append(&view.topics[&*record.topic], record, memory)
     }
 
-    /// Waits until the record's topic and partition are known, and the topic's min ISR is accepted. Returns metadata
-    /// that has the topic.
+    /// Waits until the record's topic and partition are known, and the topic meets
+    /// `require.min.insync.replicas`. Returns a metadata snapshot that contains the topic.
     async fn await_topic(
         &self,
         record: &Record,
@@ -204,21 +206,21 @@ impl Producer {
         }
     }
 
-    /// As [`Producer::send`], without waiting. Its record may be stored before those of sends that are still
-    /// waiting.
+    /// Like [`Producer::send`], but never waits. Its record may be stored before those of sends that are
+    /// still waiting.
     ///
     /// This method cannot wait for the metadata of a topic that was forgotten as idle. So once it has been
     /// called, the client ignores `metadata.max.idle.ms` and keeps all topics.
     ///
     /// # Errors
-    /// Fails as `send` does, and also when `send` would wait. An invalid or denied topic is reported once its metadata
-    /// has arrived.
+    /// Fails as `send` does, and also when `send` would wait. An invalid topic name or an authorization
+    /// failure is reported once the topic's metadata has arrived.
     pub fn try_send(&self, record: &Record) -> Result<Delivery, EnqueueError> {
         self.core.shared.metadata_cache.keep_idle_topics();
         self.try_enqueue(record)
     }
 
-    /// Buffers a record, or fails if that would take a wait.
+    /// Buffers a record, or fails if it would have to wait.
     fn try_enqueue(&self, record: &Record) -> Result<Delivery, EnqueueError> {
         let size = self.validate(record)?;
 
@@ -235,7 +237,7 @@ impl Producer {
         self.append(topic, record, memory)
     }
 
-    /// Fetches a topic's metadata in the background, so that a later call can succeed. Returns why this one cannot.
+    /// Requests a topic's metadata in the background for later calls, and returns the error for this call.
     fn request_metadata(&self, view: &ClusterView, topic: &str) -> EnqueueError {
         let cache = &self.core.shared.metadata_cache;
         cache.track(topic, Interest::Write);
@@ -286,8 +288,8 @@ impl Producer {
         self.core.accumulator().waiting()
     }
 
-    /// Checks that the producer takes records and that this one is not too large. Returns the bytes of
-    /// buffer memory that it needs.
+    /// Checks that the producer accepts records and that `record` is not too large. Returns the bytes of
+    /// buffer memory that the record needs.
     fn validate(&self, record: &Record) -> Result<usize, EnqueueError> {
         if self.core.closing.load(Ordering::Acquire) {
             return Err(EnqueueError::Closed);
@@ -308,14 +310,14 @@ impl Producer {
         Ok(size)
     }
 
-    /// Waits for a topic's metadata, for what the call has left of `max.block.ms`.
+    /// Waits for a topic's metadata, until `max.block.ms` has passed since the start of the call.
     async fn await_metadata(&self, topic: &str) -> Result<(), EnqueueError> {
         let Shared { config, metadata_cache, .. } = &*self.core.shared;
         metadata_cache.track(topic, Interest::Write);
 
         let what = || format!("finding topic {topic}");
         let found = metadata_cache.find(what, call_started(), config.max_block, |view| {
-            // The wait may be longer than `metadata.max.idle.ms`.
+            // Keep the topic in use, since the wait may be longer than `metadata.max.idle.ms`.
             metadata_cache.track(topic, Interest::KeepWriting);
             known_topic(view, topic).map(drop)
         });
@@ -323,7 +325,7 @@ impl Producer {
     }
 
     /// Refreshes the metadata until `partition` appears. A partition that was just added takes time to reach
-    /// all brokers, so it gives up only after two refreshes and [`METADATA_PROPAGATION`], or at `deadline`.
+    /// all brokers, so this gives up only after two refreshes and [`METADATA_PROPAGATION`], or at `deadline`.
     async fn await_partition(&self, topic: &str, partition: PartitionIndex, deadline: Instant) {
         let cache = &self.core.shared.metadata_cache;
         let mut updates = cache.subscribe();
@@ -352,7 +354,7 @@ impl Producer {
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
 
         let mut accumulator = self.core.accumulator();
-        // Checked under the lock, because nothing would complete a record that is appended after the shutdown.
+        // Check under the lock, because a record that is appended after the shutdown would never complete.
         if self.core.closing.load(Ordering::Acquire) {
             return Err(EnqueueError::Closed);
         }
@@ -367,15 +369,15 @@ impl Producer {
             // The next calls take locks, so they are made here, once per batch, and not for every record.
             self.core.shared.metadata_cache.track(&record.topic, Interest::KeepWriting);
             if self.core.rules.acks == Acks::All {
-                // Errors and a warning report the min ISR.
+                // Start looking up the min ISR, which error messages and a warning report.
                 self.core.track_min_isr(&record.topic);
             }
         }
         Ok(delivery)
     }
 
-    /// Returns the partition that the record names, or else the choice of the custom partitioner, or else
-    /// that of the configured one. `None` leaves the choice to the sticky partitioner.
+    /// Returns the record's explicit partition, else the custom partitioner's choice, else the configured
+    /// partitioner's. `None` leaves the choice to the sticky partitioner.
     fn fixed_partition(
         &self,
         record: &Record,

@@ -63,7 +63,7 @@ impl Partitioner {
         Some(match self {
             Partitioner::Random => return None,
             Partitioner::Consistent => of_hash(crc32fast::hash(key.unwrap_or_default())),
-            // Only this one treats an empty key as a missing one.
+            // Only this partitioner treats an empty key as a missing key.
             Partitioner::ConsistentRandom => of_hash(crc32fast::hash(key.filter(|key| !key.is_empty())?)),
             Partitioner::Murmur2 => partition_of_key(key.unwrap_or_default(), partitions),
             Partitioner::Murmur2Random => partition_of_key(key?, partitions),
@@ -122,7 +122,8 @@ impl Sticky {
             }
         }
 
-        // Preferring the shorter of two queues keeps one slow partition from taking the whole buffer.
+        // Draw two partitions and take the shorter queue. That keeps one slow partition from taking the whole
+        // buffer.
         let first = random_partition(topic, &mut draw);
         let second = random_partition(topic, &mut draw);
         let partition = if backlog(first).closed <= backlog(second).closed { first } else { second };

@@ -11,7 +11,7 @@ use crate::coordinator::TransactionProtocol;
 pub(crate) struct Rules {
     pub(crate) acks: Acks,
     pub(crate) idempotent: bool,
-    /// Set if the producer belongs to a transactional producer.
+    /// The transaction protocol if a `TransactionalProducer` wraps this producer, and `None` otherwise.
     pub(crate) transactions: Option<TransactionProtocol>,
     pub(crate) compression: Compression,
     pub(crate) batch_size: usize,

@@ -1,4 +1,4 @@
-//! The error that returns a record to its sender.
+//! The error of `Producer::send_and_wait`, which hands the undelivered record back to the caller.
 
 use minikafka_model::ErrorCode;
 
@@ -37,7 +37,7 @@ impl SendError {
         *self.record
     }
 
-    /// Why it was not delivered.
+    /// Why the record was not delivered.
     pub fn failure(&self) -> &SendFailure {
         &self.cause
     }

@@ -7,7 +7,8 @@
 //!
 //! Two kinds of `send` must not block the later ones. The first kind names a partition that the topic lacks,
 //! and is skipped. The second kind is a future that the application has stopped polling. In this loop, the
-//! futures in `sends` are not polled while the body runs, so the marker would wait for them forever:
+//! futures in `sends` are not polled while the body runs, so the send of `marker` would wait for them
+//! forever:
 //!
 //! ```text
 //! let mut sends = records.map(|record| producer.send(record)).buffered(100);
@@ -47,7 +48,7 @@ struct Waiter {
     /// The partition that the record names, if any.
     partition: Option<PartitionIndex>,
     waker: Waker,
-    /// When a later send has probed this one by waking it. The next poll resets it to `None`.
+    /// When a later send probed this one by waking it. The next poll resets it to `None`.
     probed_at: Option<Instant>,
 }
 
@@ -65,7 +66,7 @@ type Waiters = BTreeMap<u64, Waiter>;
 struct State {
     /// The number of the newest place.
     last_number: u64,
-    /// When a send has last overtaken one that was not polled.
+    /// When a send last overtook one that was not polled.
     last_overtaken_at: Option<Instant>,
     /// The places of each topic that has any, by number.
     topics: BTreeMap<Arc<str>, Waiters>,
@@ -114,7 +115,7 @@ impl SendQueue {
     }
 }
 
-/// A send's place in its topic's queue. Dropping it lets the next send go on, also if this one was cancelled.
+/// A send's place in its topic's queue. Dropping it, even on cancellation, lets the next send continue.
 pub(super) struct Place<'a> {
     queue: &'a SendQueue,
     topic: &'a str,
@@ -140,7 +141,7 @@ impl Place<'_> {
         .await
     }
 
-    /// Waits until no earlier send holds this one up. It needs no deadline, because earlier sends time out
+    /// Waits until no earlier send blocks this one. It needs no deadline, because earlier sends time out
     /// before this one would. It must run inside [`Place::track_polls`], which stores the waker.
     pub(super) async fn wait_for_turn(&self) {
         let mut probe_interval = FIRST_PROBE_INTERVAL;
@@ -234,8 +235,8 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Yields once, so that the futures that are already awake run first. `tokio::task::yield_now` does not do
-/// here, because several futures that call it resume in reverse order.
+/// Yields once, so that the futures that are already awake run first. `tokio::task::yield_now` is not
+/// suitable, because several futures that call it resume in reverse order.
 async fn yield_in_order() {
     let mut has_yielded = false;
     let yielding = std::future::poll_fn(|context| {

@@ -36,7 +36,7 @@ pub(super) struct Sender {
     core: Arc<ProducerState>,
     /// The request queue of each broker's worker task.
     workers: BTreeMap<BrokerId, mpsc::Sender<Job>>,
-    /// The connections that only this producer uses, so that other requests do not wait behind its writes.
+    /// This producer's dedicated connections, so that other requests do not wait behind its writes.
     lane: Arc<OwnLane>,
     /// The completed requests of all workers.
     reports_rx: mpsc::Receiver<Report>,
@@ -61,8 +61,8 @@ impl Sender {
         }
     }
 
-    /// Sends what is ready, waits for anything that can make more ready, and repeats. It returns once the
-    /// producer is dropped, which cancels `stop`, and all its records have completed.
+    /// Sends the batches that are ready, waits for the next event, and repeats. Dropping the producer cancels
+    /// `stop`, and the loop then returns once all records have completed.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut metadata = self.core.shared.metadata_cache.subscribe();
         // The last batch to wait for, once the producer is dropped.
@@ -205,7 +205,7 @@ impl Sender {
 
         if let Err(error) = &result {
             tracing::debug!("no producer id yet: {error}");
-            // A producer that lacks permission, say, should not wait silently for its delivery timeout.
+            // Fail the batches at once if retries cannot help, as after an authorization failure.
             if error.is_permanent() {
                 let view = self.core.shared.metadata_cache.view();
                 let released =

@@ -1,4 +1,5 @@
-//! The operations with which a transactional producer controls its plain producer.
+//! The operations with which a `TransactionalProducer` controls the `Producer` that it wraps. A `Session` is
+//! the producer id and epoch that the transaction coordinator has assigned, with the protocol version.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ impl Producer {
         producer
     }
 
-    /// Starts another producer, which continues this one's metrics.
+    /// Starts a replacement for this producer, and carries the metrics over to it.
     pub(crate) fn successor(&self, session: Session) -> Producer {
         let successor = Producer::for_session(self.core.shared.clone(), session);
         successor.core.accumulator().meters = self.core.accumulator().meters.clone();

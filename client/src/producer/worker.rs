@@ -71,7 +71,7 @@ pub(crate) async fn serve(
             Ok(request) => await_response(request, rules).await,
             Err(report) => report,
         };
-        // The sender is gone only when the producer was closed.
+        // This fails only if the sender task has exited.
         let _ = reports.send(report).await;
     };
 
@@ -191,7 +191,7 @@ async fn connect<'a>(
 }
 
 /// The highest version of Produce that the broker and the transaction protocol allow. If a topic's id is
-/// unknown, it is one that identifies topics by name.
+/// unknown, only the versions that identify topics by name qualify.
 fn produce_version(connection: &Connection, rules: &Rules, has_topic_ids: bool) -> Result<i16, Error> {
     let mut max_version = rules.transactions.map_or(i16::MAX, TransactionProtocol::max_produce_version);
     if !has_topic_ids {

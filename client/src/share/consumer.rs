@@ -1,8 +1,8 @@
 //! The public share consumer. It fetches from every leader at once, and delivers one response per poll.
 //!
-//! The consumer has a share session with each of those brokers. A session is *idle* while the application
-//! works on its records and decides their acknowledgements. The next poll starts a fetch on the session,
-//! which also sends those acknowledgements.
+//! The consumer has a share session with each leader. A session is *idle* while the application works on its
+//! records and decides their acknowledgements. The next poll starts a fetch on the session, which also sends
+//! those acknowledgements.
 //!
 //! The broker counts each time that it hands out a record, and archives the record at the group's delivery
 //! limit. An application may exit at an error, which would waste a delivery of every record that it has not
@@ -62,7 +62,7 @@ impl ShareConsumerBuilder {
         ShareConsumerBuilder { max_records: count.max(1).into(), ..self }
     }
 
-    /// Joins the share group `group.id`. The first poll reports a failure.
+    /// Joins the share group `group.id` in the background. If that fails, `poll` returns the error.
     pub fn subscribe(self, topics: impl IntoIterator<Item = impl Into<String>>) -> ShareConsumer {
         let ShareConsumerBuilder { shared, max_records } = self;
         let topics: Vec<String> = topics.into_iter().map(Into::into).collect();
@@ -115,19 +115,18 @@ pub struct ShareConsumer {
     /// The heartbeat task, which is aborted when this is dropped.
     heartbeats: JoinSet<()>,
     assignment: watch::Receiver<Assignment>,
-    /// Errors of heartbeats after which the membership goes on.
+    /// The heartbeat errors that do not end the membership.
     errors: mpsc::Receiver<Error>,
     /// Partitions that are no longer fetched, because they have a batch that this program cannot decompress.
     /// Each further fetch would count as a delivery of that batch's records, until the broker archives them
     /// unread.
     stopped_partitions: Partitions,
     /// Errors that are held back until the application has received all acquired records. No more records are
-    /// acquired meanwhile. If the application exited at an error, each unseen record would use up a delivery,
-    /// and after a few runs it would reach the delivery limit.
+    /// acquired meanwhile. The module's comment gives the reason.
     deferred_errors: VecDeque<Error>,
     /// The time at which deferred errors are returned even if fetches are still in flight.
     defer_until: Instant,
-    /// Whether a poll has returned an error that may come again with every fetch.
+    /// Whether a poll has returned an error that may recur with every fetch.
     has_reported_failure: bool,
     /// The sessions that are not in `fetches`.
     idle: BTreeMap<BrokerId, Session>,
@@ -143,11 +142,12 @@ impl fmt::Debug for ShareConsumer {
 }
 
 impl ShareConsumer {
-    /// Sends the acknowledgements of the previous poll, and waits for records. A record of that poll that was
-    /// not acknowledged is accepted. Cancelling it loses nothing.
+    /// Sends the acknowledgements of the previous poll, and waits for records. Records of the previous poll
+    /// that were not acknowledged are accepted. This method is cancel safe.
     ///
     /// # Errors
-    /// The group cannot be joined, or a partition cannot be read for a reason that no retry resolves.
+    /// Fails if the group cannot be joined, or a partition cannot be read for a reason that no retry
+    /// resolves.
     pub async fn poll(&mut self) -> Result<Vec<ShareRecord>, Error> {
         let mut metadata = self.link.shared.metadata_cache.subscribe();
         loop {
@@ -181,10 +181,10 @@ impl ShareConsumer {
         }
     }
 
-    /// Decides what happens to a record of the last poll. The next poll or commit sends it.
+    /// Accepts, releases or rejects a record of the last poll. The next poll or commit tells the broker.
     ///
     /// # Errors
-    /// `INVALID_RECORD_STATE` if its acknowledgement has been sent already.
+    /// Returns `INVALID_RECORD_STATE` if the record's acknowledgement has already been sent.
     pub fn acknowledge(&mut self, record: &ShareRecord, kind: AcknowledgeType) -> Result<(), Error> {
         if self.idle.values_mut().any(|session| session.mark(record, kind)) {
             return Ok(());
@@ -203,8 +203,8 @@ impl ShareConsumer {
     /// and all earlier ones are stored.
     ///
     /// # Errors
-    /// The first failure since the last commit. Such records may be delivered again. `INVALID_RECORD_STATE`
-    /// means that a lock had ended.
+    /// Returns the first failure of an acknowledgement since the last commit. The affected records may be
+    /// delivered again. `INVALID_RECORD_STATE` means that this member no longer held a record's lock.
     pub async fn commit(&mut self) -> Result<(), Error> {
         let limit = self.link.shared.config.default_api_timeout;
         within("sending the acknowledgements", limit, self.flush(Afterwards::Continue)).await?
@@ -213,8 +213,8 @@ impl ShareConsumer {
     /// Commits the explicit acknowledgements, releases all other records and leaves the group, within 30 s.
     ///
     /// # Errors
-    /// As for [`ShareConsumer::commit`]. If the acknowledgements are stored, an error of a fetch that no poll
-    /// has returned yet, such as an unreadable batch.
+    /// Fails as [`ShareConsumer::commit`] does. Even if the acknowledgements are stored, it returns a fetch
+    /// error that no poll has returned yet, such as an unreadable batch.
     pub async fn close(self) -> Result<(), Error> {
         self.close_within(CLOSE_TIMEOUT).await
     }
@@ -224,7 +224,7 @@ impl ShareConsumer {
     /// # Errors
     /// As for [`ShareConsumer::close`].
     pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
-        // Of 30 s, the acknowledgements get 24 and leaving gets 5.
+        // With a limit of 30 s, the acknowledgements get 24 s and leaving the group gets 5 s.
         let result =
             within("sending the last acknowledgements", limit / 5 * 4, self.flush(Afterwards::Close)).await;
         self.heartbeats.shutdown().await;
@@ -236,8 +236,8 @@ impl ShareConsumer {
         self.return_deferred_error()
     }
 
-    /// Sends the acknowledgements of the idle sessions, and waits for those that went out with a fetch. These
-    /// are older, so their failure is the one that is returned.
+    /// Sends the acknowledgements of the idle sessions, and waits for those that went out with a fetch. If
+    /// both fail, the fetch's error is returned, because its acknowledgements are older.
     async fn flush(&mut self, afterwards: Afterwards) -> Result<(), Error> {
         let sessions_with_records = self.idle.values_mut().filter(|session| session.holds_records());
         let sent = join_all(sessions_with_records.map(|session| session.acknowledge(afterwards))).await;
@@ -323,8 +323,8 @@ impl ShareConsumer {
             self.not_before.insert(broker, Instant::now() + self.link.shared.config.retry_backoff);
         }
 
-        // The records must reach the application, or the next poll would accept them unseen. A lasting error
-        // comes again with a later fetch.
+        // The records must reach the application, or the next poll would accept them unseen. A persistent
+        // error will recur with a later fetch.
         if is_transient(&error) || !records.is_empty() {
             return Ok(records);
         }
@@ -356,7 +356,7 @@ impl ShareConsumer {
     }
 }
 
-/// Whether a later fetch may succeed, if need be with a new session or new metadata.
+/// Whether a later fetch may succeed, possibly with a new session or new metadata.
 fn is_transient(error: &Error) -> bool {
     match error.kafka_code() {
         Some(

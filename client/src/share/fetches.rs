@@ -21,7 +21,7 @@ pub(super) struct Finished {
 
 /// The state of a broker whose session is not idle.
 struct Busy {
-    /// Whether the broker owes the result of acknowledgements.
+    /// Whether the fetch carries acknowledgements whose result has not arrived yet.
     is_acknowledging: bool,
 }
 

@@ -64,7 +64,7 @@ impl Member {
                     assignment.send_modify(|current| *current = Err(error));
                     return;
                 }
-                // It is dropped if the application has yet to read the previous one.
+                // The error is dropped if the application has not read the previous one yet.
                 let _ = errors.try_send(error);
             }
 
@@ -73,7 +73,7 @@ impl Member {
         }
     }
 
-    /// Makes one attempt to leave. If it fails, the session expires.
+    /// Makes one attempt to leave the group. If that fails, the member is removed when its session expires.
     pub(super) async fn leave(&self, limit: Duration) {
         drop(tokio::time::timeout(limit, self.heartbeat(LEAVE_EPOCH)).await);
     }

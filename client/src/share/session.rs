@@ -63,14 +63,14 @@ pub struct ShareRecord {
     pub delivery_count: i16,
     /// When the fetch that acquired it was sent.
     pub requested: Instant,
-    /// The lock lasts at least until then, unless the connection ends or the partition's leader changes.
+    /// The lock lasts at least until this time, unless the connection ends or the partition's leader changes.
     pub locked_until: Instant,
     /// The epoch of the leader that holds the lock. Apache Kafka always reports 0.
     pub lock_epoch: LeaderEpoch,
     topic_id: Uuid,
 }
 
-/// What all sessions of a member use.
+/// The connections and settings that all sessions of a member share.
 pub(super) struct Link {
     pub(super) shared: Arc<Shared>,
     pub(super) lane: Arc<OwnLane>,
@@ -98,6 +98,7 @@ pub(super) enum Afterwards {
     Close,
 }
 
+/// The client's side of a share session with one broker.
 pub(super) struct Session {
     link: Arc<Link>,
     pub(super) broker: BrokerId,
@@ -124,7 +125,7 @@ impl Session {
         self.held.is_empty() && self.partitions.is_empty()
     }
 
-    /// Decides a record's acknowledgement. Returns `false` if the session does not hold the record.
+    /// Sets a record's acknowledge type. Returns `false` if the session does not hold the record.
     pub(super) fn mark(&mut self, record: &ShareRecord, kind: AcknowledgeType) -> bool {
         let Some(held_type) = self.held_type(record) else { return false };
         *held_type = kind as i8;
@@ -210,7 +211,7 @@ impl Session {
         let is_last = afterwards == Afterwards::Close;
         let undecided = if is_last { AcknowledgeType::Release } else { AcknowledgeType::Accept };
         let named = self.take_acknowledgements(undecided);
-        // Only a fetch can open a session.
+        // Skip the request if it would be empty, or if no session is open: only a fetch can open one.
         if self.epoch == OPEN_EPOCH || (named.is_empty() && !is_last) {
             return Ok(());
         }
@@ -265,7 +266,7 @@ impl Session {
                 while let Some((record, timestamp_type)) =
                     decoded.next_if(|(record, _)| record.offset.0 <= range.last_offset)
                 {
-                    // A record before the range came with its batch, but was not acquired.
+                    // Skip a record before the range: it is in a fetched batch, but was not acquired.
                     let Ok(index) = usize::try_from(record.offset.0 - range.first_offset) else { continue };
                     types.resize(index, without_record);
                     types.push(UNDECIDED);
@@ -280,7 +281,7 @@ impl Session {
                     });
                 }
 
-                // The offsets after the last record need only one type, however many they are.
+                // The offsets after the last record form a second range, with one type for all of them.
                 let after_records = range.first_offset + types.len() as i64;
                 self.hold_range(key, range.first_offset, after_records - 1, types);
                 self.hold_range(key, after_records, range.last_offset, vec![without_record]);

@@ -84,6 +84,7 @@ impl TransactionalProducer {
             let problem = "transactional.id is missing: a transactional producer needs one".to_owned();
             return Err(TransactionError::Fatal(ConfigError::Conflict(problem).into()));
         }
+
         let coordinator = Coordinator::of_transaction(shared, &config.transactional_id).with_own_connection();
         let session = coordinator
             .init_producer(None, config.transaction_timeout)
@@ -104,7 +105,7 @@ impl TransactionalProducer {
     /// Begins a transaction. Its timeout starts with the first record or offset.
     ///
     /// # Errors
-    /// The previous transaction has not ended, or the producer is unusable.
+    /// Fails if the previous transaction has not ended, or the producer is unusable.
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         let State::Ready = self.state else { return Err(self.state_error()) };
         self.partitions.clear();
@@ -118,7 +119,7 @@ impl TransactionalProducer {
     /// Buffers a record, like [`Producer::send`]. If its delivery fails, so does the commit.
     ///
     /// # Errors
-    /// No transaction is open, an earlier record has failed, or this one cannot be queued.
+    /// Fails if no transaction is open, an earlier record has failed, or this record cannot be queued.
     pub async fn send(&mut self, record: Record) -> Result<(), TransactionError> {
         self.send_with_delivery(record).await.map(drop)
     }
@@ -154,7 +155,7 @@ impl TransactionalProducer {
     /// Adds a group's offsets to the transaction. Each is the offset of the next record to process.
     ///
     /// # Errors
-    /// No transaction is open, the group has rebalanced since `group` was taken, or the request fails.
+    /// Fails if no transaction is open, the group has rebalanced since `group` was taken, or a request fails.
     pub async fn send_offsets(
         &mut self,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
@@ -164,10 +165,11 @@ impl TransactionalProducer {
             return self.check_open();
         }
         self.start_call()?;
+
         let commits = group.commits_of(offsets);
         let sent = self.coordinator.add_offsets(self.session, &group.group, group.identity(), &commits);
-        // Check that the partitions were not revoked only after the offsets are sent. A later revocation is
-        // harmless, because the next owner's OffsetFetch waits until the pending offsets are committed or
+        // Send the offsets first, and then check that their partitions were not revoked. A later revocation
+        // is harmless, because the next owner's OffsetFetch waits until the pending offsets are committed or
         // aborted.
         let result = one_call(sent).await.and_then(|()| group.check_not_revoked(offsets));
         self.finish_call(result.map_err(AbortCause::from))
@@ -176,7 +178,7 @@ impl TransactionalProducer {
     /// Delivers all buffered records and leaves the transaction open.
     ///
     /// # Errors
-    /// No transaction is open, or a record has failed.
+    /// Fails if no transaction is open, or a record has failed.
     pub async fn flush(&mut self) -> Result<(), TransactionError> {
         self.check_open()?;
         self.producer.flush().await;
@@ -204,7 +206,7 @@ impl TransactionalProducer {
             match self.coordinator.end_transaction(self.session, true).await {
                 Ok(session) => self.session = session,
                 Err(error) => match error.kafka_code() {
-                    // The coordinator has aborted it, for example after a timeout.
+                    // The coordinator has aborted the transaction, for example after a timeout.
                     Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
                         return self.finish_call(Err(error.into()));
                     }
@@ -232,7 +234,7 @@ impl TransactionalProducer {
 
     /// The steps of `abort`. If the transaction had a failure or still has undelivered records, it also
     /// replaces the inner producer, whose sequences must then restart in a new epoch. Under V2, EndTxn bumps
-    /// the epoch. Under V1, that takes an InitProducerId.
+    /// the epoch. Under V1, the bump requires an InitProducerId.
     async fn abort_and_reset(&mut self) -> Result<(), TransactionError> {
         match self.state {
             State::Open | State::Aborting => {}

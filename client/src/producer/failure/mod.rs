@@ -143,20 +143,20 @@ impl History {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GaveUp {
-    /// The broker returned a non-retriable error.
+    /// The error cannot be retried, or a broker refused the only attempt that `retries=0` allows.
     Refused,
     /// `delivery.timeout.ms` has passed.
     Deadline {
         /// The configured timeout.
         limit: Duration,
     },
-    /// `retries` are used up.
+    /// `retries` are used up, or the batch failed with acks=0, which never resends.
     Retries,
     /// The producer was closed.
     Closed,
     /// The records could not be encoded.
     Unsendable(String),
-    /// The broker has refused the batch because another record in it is invalid. This one can be sent again.
+    /// The broker refused the batch because another record in it is invalid. This record can be sent again.
     InvalidNeighbour,
     /// While the record was in the buffer, its topic has fallen below `require.min.insync.replicas`.
     #[non_exhaustive]
@@ -183,7 +183,7 @@ pub struct PartitionState {
     pub min_isr: Option<u16>,
 }
 
-/// A partition's state when its batch failed, and which parts of that were recent.
+/// A partition's cached state at the time when its batch failed, and which parts of it were up to date.
 #[derive(Debug, Clone)]
 pub(crate) struct LastKnown {
     state: PartitionState,
@@ -274,7 +274,8 @@ impl ProduceError {
         ProduceError(Arc::new(Detail { topic, partition, why, history, last_known }))
     }
 
-    /// The error for one record of the failed batch, which differs if the leader has named invalid records.
+    /// Returns the error for the record at `index` in the failed batch. If the leader named invalid records,
+    /// each of those gets its own message, and the other records get `GaveUp::InvalidNeighbour`.
     pub(super) fn of_record(&self, index: u32) -> ProduceError {
         let Detail { topic, partition, why, history, last_known } = &*self.0;
         if history.invalid_records.is_empty() || *why != GaveUp::Refused {
@@ -357,7 +358,7 @@ impl ProduceError {
         self.0.history.persisted()
     }
 
-    /// The last known state of the partition. It may be outdated, in which case the error's text leaves it out.
+    /// The last known state of the partition. Unlike the error's text, this includes an outdated state.
     pub fn last_known(&self) -> Option<&PartitionState> {
         self.0.last_known.as_ref().map(|known| &known.state)
     }

@@ -1,4 +1,5 @@
-//! The text of a produce error: why the producer gave up, the last error, the current ISR, and whether it is stored.
+//! Formats a `ProduceError`: why the producer gave up, the last error, the current ISR, and whether the
+//! record may be stored.
 
 use std::fmt;
 
@@ -36,7 +37,7 @@ impl ProduceError {
     }
 
     /// Writes whether the record is stored. If it may be, the text also names the first attempt that may have
-    /// stored it, unless the last attempt, which the text has described already, failed in the same way.
+    /// stored it. That is omitted if the last attempt, already described, failed in the same way.
     fn write_whether_stored(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((number, uncertain)) = &self.0.history.first_uncertain else {
             return f.write_str("; it is not stored");
