@@ -32,8 +32,8 @@ pub(crate) struct DiskProbe {
     started: Option<Instant>,
     /// The controller's probe request that was known when the latest probe started, if there was one.
     request_at_start: Option<ControllerTime>,
-    /// The controller's probe request that was known at the start of the latest probe to have ended. `None`
-    /// if that probe failed or had no request, or if no probe has ended.
+    /// The `request_at_start` of the last finished probe. `None` if that probe failed or was not requested,
+    /// or if no probe has finished.
     succeeded_after: Option<ControllerTime>,
 }
 
@@ -78,8 +78,8 @@ impl DiskProbe {
         self.request_at_start = request;
     }
 
-    /// Collects the result of a probe that has ended. Returns the controller's probe request after which the
-    /// disk is known to have worked, or `None` if the latest probe to end has failed or had no request.
+    /// Collects the result of a finished probe. Returns the controller's probe request after which the disk
+    /// is known to have worked, or `None` if the last finished probe failed or was not requested.
     pub(crate) fn succeeded_after(&mut self) -> Option<ControllerTime> {
         if let Some(thread) = self.running.take_if(|thread| thread.is_finished()) {
             let succeeded = thread.join().is_ok_and(|result| result.is_ok());

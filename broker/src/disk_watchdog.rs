@@ -120,7 +120,8 @@ impl DiskWatchdog {
 
         let mut has_long_stall = false;
         for (operation, slow) in operations.iter().zip(&slow).filter(|(_, slow)| slow.elapsed >= LONG_STALL) {
-            // The controller has replaced this replica, so release whoever still waits for the operation.
+            // A replica is suspended once the controller has replaced it. Release whoever still waits for its
+            // operation.
             if slow.partition.and_then(|at| self.replicas.get(at)).is_some_and(|hosted| hosted.is_suspended())
             {
                 operation.abandon();
@@ -134,7 +135,7 @@ impl DiskWatchdog {
 
         // A long stall starts a probe even without a request. If the probe hangs too, all replicas are
         // reported as hung at once. Otherwise each partition would be found only when a producer writes to
-        // it, and the producer would wait out the timeout for one after the other.
+        // it, and the producer would wait for the timeout of each partition in turn.
         if self.probe.is_requested(request) || (has_long_stall && self.probe.is_due()) {
             self.probe.start(request);
         }
@@ -193,7 +194,7 @@ impl DiskWatchdog {
     /// has begun, spread or ended.
     fn publish(&self, hangs: Hangs) {
         let before = self.replicas.hangs.load_full();
-        // The event comes last, because logging it may block on the same disk.
+        // Store the hangs before emitting the event, because logging may block on the same disk.
         let hangs = self.replicas.set_hangs(hangs);
         self.replicas.suspend_replaced(self.settings.id);
 

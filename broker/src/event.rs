@@ -54,8 +54,7 @@ impl Event {
         }
     }
 
-    /// Whether the event is a warning: a loss, a full or hung disk, damage, or a topic that cannot be
-    /// created.
+    /// Whether the event is a warning, such as a loss, a full or hung disk, or a damaged log.
     pub(crate) fn needs_attention(&self) -> bool {
         self.loss().is_some()
             || matches!(
@@ -272,7 +271,8 @@ impl BrokerEvent {
                 failed && topic == topic_name && *partition == index
             }
             BrokerEvent::Node(NodeEvent::WriteRefused { topic, partition, .. }) => {
-                // A write to an unknown topic id has no topic name, and neither has a query of the cluster.
+                // A write to an unknown topic id has an empty topic name. It must not match a query about the
+                // whole cluster, whose topic is empty too.
                 !topic.is_empty() && topic == topic_name && *partition == index
             }
             BrokerEvent::Node(_) => false,

@@ -1,8 +1,8 @@
-//! Applies the lab's faults to one direction of a replication stream.
+//! Applies the faults that `minikafka lab` injects to one direction of a replication stream.
 //!
 //! A message is first transmitted at the link's rate, after those before it, and then delayed. The delays of
-//! consecutive messages overlap, as on a long link. If each waited for the one before it, eight fetches in flight would
-//! take eight times as long.
+//! consecutive messages overlap, as on a long link. If each delay began only after the previous one, eight
+//! fetches in flight would take eight times as long.
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -18,9 +18,9 @@ use tokio::sync::Mutex;
 /// How many messages a link holds before it is full. A message has about 1 MiB at most, unless it is a single
 /// batch, so this limits a link to about 64 MiB.
 const MAX_MESSAGES: usize = 64;
-/// On a link with a limited rate, a frame is cut into pieces that each take a quarter of a second to transmit.
-/// Short pieces let many streams on one link show progress. But a full link must hold enough of them to stay
-/// busy during its delay: [`MAX_MESSAGES`] pieces last 16 s.
+/// On a rate-limited link, a frame is cut into pieces that each take a quarter of a second to transmit. Short
+/// pieces let many streams on one link show progress. But a full link must hold enough of them to stay busy
+/// during its delay: [`MAX_MESSAGES`] pieces last 16 s.
 const PIECES_PER_SECOND: u64 = 4;
 
 /// Counts the messages that are being transmitted at a limited rate, over the links that share it.
@@ -42,7 +42,7 @@ impl Transmissions {
     }
 }
 
-/// One direction of a stream to `peer`. It holds back the messages that a fault affects, and keeps their order.
+/// One direction of a stream to `peer`. It delays the messages that a fault affects, in order.
 pub(crate) struct FaultyLink<T> {
     faults: Arc<Faults>,
     peer: BrokerId,
@@ -112,8 +112,9 @@ impl<T: Send + 'static> FaultyLink<T> {
 }
 
 impl FaultyLink<Frame> {
-    /// Takes a piece off the front of the frame if the link's rate is limited, or else all of it. A follower that received
-    /// nothing until a large response was complete would give up on the stream, and start that response again forever.
+    /// Takes the next piece of the frame if the link's rate is limited, or else the whole frame. Without
+    /// pieces, a follower would receive nothing until a large response was complete. It would time out,
+    /// reconnect and request the same response again, forever.
     pub(crate) fn next_piece(&self, frame: &mut Frame) -> Frame {
         let bytes_per_s = self.faults.link_rate(self.peer.0, self.direction);
         match bytes_per_s.map(|rate| rate.div_ceil(PIECES_PER_SECOND)) {

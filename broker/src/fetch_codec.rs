@@ -1,7 +1,7 @@
 //! Encodes and decodes the gRPC messages of a fetch stream without copying their records.
 //!
-//! tonic copies each message into one buffer at both ends, which is four copies of every record at
-//! replication factor 3. The bytes on the wire are the same as tonic's.
+//! tonic copies each message into one buffer at both ends. At replication factor 3, with two followers, that
+//! makes four copies of every record. This codec produces the same wire format as tonic.
 
 use std::task::{Context, Poll, ready};
 
@@ -36,6 +36,7 @@ pub(crate) fn encode(mut response: FetchResponse) -> Frame {
     let mut buffer = BytesMut::with_capacity(PREFIX_BYTES + length - shared);
     buffer.put_u8(UNCOMPRESSED);
     buffer.put_u32(u32::try_from(length).expect("a batch is smaller than 2 GiB"));
+
     // Protobuf allows fields in any order, so the repeated ones can follow the rest of their message.
     let partitions = std::mem::take(&mut response.partitions);
     response.encode_raw(&mut buffer);
@@ -115,6 +116,7 @@ impl MessageReader {
             if let Some(length) = self.decoder.length.filter(|length| *length > self.limit) {
                 return Poll::Ready(Err(CodecError::TooLarge { length, limit: self.limit }));
             }
+
             let Some(bytes) = ready!(self.body.poll_data(context)).transpose()? else {
                 return Poll::Ready(if self.decoder.is_incomplete() {
                     Err(CodecError::Truncated)

@@ -83,8 +83,8 @@ fn request_item(at: &TopicPartition, proposal: &IsrProposal) -> AlterPartitionIt
     }
 }
 
-/// Passes each result to its replica. A change without a result is retried. Returns whether any needs a
-/// retry.
+/// Passes each result to its replica, and returns whether any change must be retried. A change without a
+/// result is retried.
 fn complete_all(
     replicas: &ReplicaManager,
     now: Mono,

@@ -38,7 +38,7 @@ use crate::error_code::HasErrorCode;
 use crate::grpc_limits::PEER_TIMEOUT;
 use crate::settings::BrokerSettings;
 
-/// How long each round trip of the first attempt to connect may take.
+/// The timeout for each round trip of the first connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long callers wait for a connection before they try the next controller. The attempt to connect
 /// continues in the background.
@@ -214,8 +214,7 @@ impl Controllers {
         }
     }
 
-    /// Returns the identity to put in a request. Its founding tells apart two clusters that were started
-    /// under the same cluster id.
+    /// Returns the identity to put in a request, with the broker's current founding.
     pub(crate) fn caller(&self) -> Option<Caller> {
         Some(Caller { founding: encode_founding(self.identity().founding()), ..self.caller.clone() })
     }
@@ -290,17 +289,17 @@ impl Controllers {
         ConnectAttempt { started, result: result.boxed().shared() }
     }
 
-    /// How long a round trip to a controller has lately taken.
+    /// Returns the current estimate of the round-trip time to the controllers.
     pub(super) fn round_trip(&self) -> Duration {
         *self.round_trip.lock()
     }
 
-    /// What is wrong with the address of a controller, if anything.
+    /// Describes a failure to connect to a controller's address, if one has been recorded.
     pub(crate) fn address_error(&self) -> Option<String> {
         self.transport.dialer().failures().first().map(|(_, failure)| failure.error.to_string())
     }
 
-    /// Moves on to the next controller, unless `generation` has already been replaced.
+    /// Moves on to the next controller, unless another task has already done so since `generation`.
     pub(crate) fn rotate(&self, generation: u64) {
         let mut current = self.current.lock();
         if current.generation != generation {
@@ -343,10 +342,10 @@ impl Controllers {
     }
 
     /// Whether `status` is a refusal by a controller of another founding: a second cluster that was started
-    /// under the same cluster id. Both outcomes are reported to [`SecondCluster`], which decides on an exit.
+    /// under the same cluster id. Either result is reported to [`SecondCluster`], which decides whether the
+    /// broker must exit.
     pub(super) fn is_foreign(&self, connection: &Connection, status: &Status) -> bool {
-        // A controller puts its founding into the status only if it differs from the one in the broker's
-        // request.
+        // A controller puts its founding into the status only if it differs from the request's.
         if status.founding.is_empty() {
             self.second_cluster.record_own_controller();
             return false;
@@ -465,7 +464,7 @@ impl Controllers {
             return Err(format!("controller at {} is not active", connection.voter.address));
         }
 
-        // The active controller has responded, so the attempts to connect to others are not needed.
+        // The active controller has responded, so the pending connection attempts are not needed.
         self.current.lock().dials.clear();
         // Only heartbeats and registrations pass `FaultKind::Heartbeats`. Their duration is the round-trip
         // estimate.
@@ -550,11 +549,12 @@ async fn connect(target: Target, mut voter: Voter, idle_timeout: Duration) -> Re
             .initial_connection_window_size(2 * window)
     };
     let received = Arc::new(Count::default());
-    // The connection fails once no bytes have arrived for `idle_timeout`. `received` counts those that do.
+    // The connection fails once no bytes have arrived for `idle_timeout`.
     let watch = |stream| IdleTimeout::new(stream, idle_timeout).reads_only().counting(Arc::clone(&received));
     let reached = target.channel(configure, watch).await.map_err(|it| it.to_string())?;
 
-    // A bootstrap address has no id, and another controller than the expected one may have the address.
+    // Use the id that the controller reports: a bootstrap address has no id, and an address may have passed
+    // to a different controller.
     if let Some(Node::Controller(id)) = reached.node {
         voter.id = id.parse().ok().map(ControllerId);
     }

@@ -1,7 +1,9 @@
-//! Forwards admin requests to the active controller. Handlers queue them and the link thread sends them.
+//! Forwards admin requests to the active controller. Request handlers queue them as *commands*, and the
+//! controller link thread (`link.rs`) sends them.
 //!
 //! A command is sent again when the connection or the active controller is lost, although it may have taken
-//! effect. All attempts carry one request id, by which controllers recognise the topics that it created.
+//! effect. All attempts carry the same request id, so that a controller can recognise the topics that an
+//! earlier attempt has created.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -22,8 +24,8 @@ use crate::event::NodeEvent;
 
 /// Maximum number of queued commands.
 const QUEUE_CAPACITY: usize = 1024;
-/// The lowest cap on a client's timeout. As in Kafka, the broker may look for the active controller this long
-/// even if `request.timeout.ms` is less.
+/// A client's timeout is capped at `request.timeout.ms` or at this value, whichever is longer. As in Kafka,
+/// the broker may thus look for the active controller for a minute.
 const MIN_TIMEOUT_CAP: Duration = Duration::from_secs(60);
 
 /// A failure of an entire command.
@@ -60,7 +62,7 @@ pub(crate) struct Forward {
 #[derive(Debug)]
 pub(crate) struct Forwarded<T> {
     pub(crate) response: T,
-    /// An earlier attempt may have taken effect. A redirect to the active controller does not count.
+    /// Whether an earlier attempt may have taken effect. An attempt that was redirected does not count.
     pub(crate) resent: bool,
     /// How long the client must wait for its `controller_mutation_rate`.
     pub(crate) throttle_time_ms: i32,
@@ -170,7 +172,8 @@ impl Forwarder {
     }
 }
 
-/// Forwards commands until the queue closes. Each has its own task, so a slow one delays no other.
+/// Forwards commands until the queue closes. Each runs in its own task, so that a slow command does not delay
+/// the others.
 pub(crate) async fn forward_all(
     mut queue: ForwardQueue,
     controllers: Arc<Controllers>,
@@ -231,7 +234,7 @@ async fn forward(queued: Forward, controllers: &Controllers, diagnostics: &Diagn
     let _client_gone = reply.send(outcome.map(forwarded));
 }
 
-/// Reports what the controller has refused of a command for which no client waits.
+/// Reports the errors in the response to a command for which no client waits.
 fn report_refusals(
     name: &str,
     command: &admin_request::Command,
@@ -264,8 +267,8 @@ fn report_refusals(
     }
 }
 
-/// Why the controller refused one item of a command, if it did. TOPIC_ALREADY_EXISTS is no refusal, because
-/// several brokers may create a topic at once.
+/// Returns why the controller refused one item of a command, if it did. TOPIC_ALREADY_EXISTS does not count,
+/// because several brokers may create the same topic at once.
 fn refusal_reason(error_code: i32, message: Option<&str>) -> Option<String> {
     match decode_error_code(error_code) {
         ErrorCode::None | ErrorCode::TopicAlreadyExists => None,

@@ -28,7 +28,8 @@ const DEFAULT: i32 = -1;
 )]
 struct Malformed(String);
 
-/// Returns the listed topics, for a client whose request creates one automatically before the broker has.
+/// Returns the topics of `minikafka.create.topics`. Automatic topic creation uses these entries if a client
+/// asks for a listed topic before the broker has created it.
 ///
 /// That client is waiting, so the replication factor is limited to the available brokers. A topic whose entry
 /// the controller has refused is left out, so that it is created with the defaults.
@@ -70,7 +71,7 @@ pub(super) async fn create_initial_topics(
         let is_first_round = *is_creating.borrow();
         for topic in std::mem::take(&mut pending) {
             let name = &topic.name;
-            // The controller also refuses a replication factor of 0 as invalid, and more brokers cannot help.
+            // A replication factor of 0 gets the same error as too few brokers, but waiting cannot fix it.
             let may_wait = topic.replication_factor != 0 && Instant::now() < deadline;
             match create(&forwarder, &topic).await {
                 Ok(()) => tracing::info!("Created topic {name:?}"),

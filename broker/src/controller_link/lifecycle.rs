@@ -30,7 +30,7 @@ use crate::response_gate::ResponseGate;
 use crate::settings::BrokerSettings;
 use crate::status::BrokerEpochCell;
 
-/// The least time that a registration request gets for its response.
+/// The minimum timeout of a registration request.
 const MIN_REGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The metadata offset in a heartbeat of a broker that has applied no metadata.
@@ -166,7 +166,7 @@ impl LifecycleManager {
         self.epoch.get()
     }
 
-    /// Stops all responses to clients at once, and makes the broker exit.
+    /// Stops all responses to clients immediately, and makes the broker exit.
     pub(crate) fn fail(&self, why: String) {
         self.gate.close_for_good();
         if self.broken.borrow().is_none() {
@@ -252,13 +252,13 @@ impl LifecycleManager {
     }
 
     /// Sends a registration or heartbeat to the active controller. After a timeout `is_waiting` stays set, so
-    /// that the probes of the other controllers continue across attempts.
+    /// that `reachability.rs` keeps probing the controllers across attempts.
     async fn call<T: HasStatus>(
         &self,
         within: Duration,
         call: impl AsyncFn(Client) -> Result<tonic::Response<T>, tonic::Status>,
     ) -> Result<T, CallError> {
-        // Only a change is notified, because each notification restarts the delay before the probes.
+        // Notify only if the value changes, because each notification restarts the delay before the probes.
         self.is_waiting.send_if_modified(|is_waiting| {
             let was_waiting = std::mem::replace(is_waiting, true);
             !was_waiting
@@ -291,7 +291,7 @@ impl LifecycleManager {
                 }
             },
             Err(_no_response) => {
-                // The reason of an earlier refusal is no longer reported.
+                // Stop reporting the reason for an earlier refusal.
                 self.epoch.set_refused(None);
                 Err(None)
             }
@@ -300,7 +300,7 @@ impl LifecycleManager {
         self.apply_and_reschedule(|core, now, out| core.registered(now, attempt, outcome, out));
     }
 
-    /// Builds the request of one attempt, for whose response the broker waits up to `timeout`.
+    /// Builds one registration request. `timeout` is how long the broker will wait for the response.
     fn registration_request(&self, timeout: Duration) -> RegisterBrokerRequest {
         let registration = &self.registration;
         RegisterBrokerRequest {
@@ -353,10 +353,9 @@ impl LifecycleManager {
             // Whether the broker lacks disk space or file descriptors.
             cannot_append: self.replicas.logs.shortage().is_some(),
             statically_cordoned: self.registration.statically_cordoned,
-            // The replicas whose disk hangs. While any replica hangs, the controller sends timestamped
-            // requests for a test write (see `disk_probe.rs`). The next two fields echo those timestamps: the
-            // last one received before the hangs were observed, and the last one received before a successful
-            // test write began.
+            // While any replica hangs on its disk, the controller sends timestamped requests for a test write
+            // (see `disk_probe.rs`). The next two fields echo those timestamps: the last one received before
+            // the hangs were observed, and the last one received before a successful test write began.
             hung_replicas: hangs.replicas.keys().map(hung_replica).collect(),
             hangs_seen_after: hangs.seen_after.map(Into::into),
             probed_after: hangs.probed_after.map(Into::into),
@@ -367,7 +366,7 @@ impl LifecycleManager {
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
         let response = self.call(within, call).await;
 
-        // The controller's request for a probe write to the disk. A heartbeat without a response clears it.
+        // Store the controller's request for a test write. A heartbeat without a response clears it.
         *self.replicas.probe_request.lock() =
             response.as_ref().ok().and_then(|it| it.probe_request).map(Into::into);
 

@@ -1,4 +1,4 @@
-//! The thread that runs all communication with the controllers, with one task per job.
+//! The controller link: the thread that runs all communication with the controllers, with one task per job.
 
 use std::io;
 use std::rc::Rc;

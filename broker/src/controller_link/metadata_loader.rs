@@ -35,7 +35,7 @@ use crate::metadata_publisher::MetadataPublisher;
 
 /// Delay before reopening the stream.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// In each period, a reason to reopen the stream is logged once.
+/// Each distinct reason for reopening the stream is logged at most once in this period.
 const LOG_PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of different reasons that are logged in one [`LOG_PERIOD`].
 const MAX_LOGGED_REASONS: usize = 20;
@@ -44,7 +44,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// If this many bytes arrive within [`IDLE_TIMEOUT`], a large message is in transit and the stream is kept.
 /// The heartbeats and pings on the same connection amount to less.
 const MIN_PROGRESS: u64 = 16 << 10;
-/// Timeout for confirming the applied offset. The controller no longer waits for it after this time.
+/// Timeout for confirming the applied offset. By then, the controller has stopped waiting for it.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum snapshot size in bytes.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
@@ -67,7 +67,7 @@ pub(crate) struct MetadataLoader {
     logs_open: bool,
     /// The commit offset that the controller last reported.
     committed: Option<MetadataOffset>,
-    /// Whether everything committed at the start is applied.
+    /// Set once the logs are open and the broker has first caught up with the controller's commit offset.
     caught_up: watch::Sender<bool>,
     /// The last offset that is visible to clients.
     published: watch::Sender<Option<MetadataOffset>>,
@@ -267,7 +267,7 @@ impl MetadataLoader {
         Interrupted::Retry(format!("controller at {}: {why}", connection.voter.address))
     }
 
-    /// The fatal error for controllers whose metadata contradicts what this broker has applied.
+    /// Builds the fatal error for controllers whose metadata contradicts what this broker has applied.
     fn diverged(&self, evidence: String) -> Interrupted {
         LoadError::Diverged { applied: self.image.offset().unwrap_or(MetadataOffset::ZERO), evidence }.into()
     }
@@ -299,20 +299,18 @@ impl MetadataLoader {
     /// loader's periodic work is done here.
     async fn handle_progress(&mut self, progress: Progress) -> Result<(), Interrupted> {
         // `publish` checks each entry for a later process that has registered with this broker's id. That
-        // check finds nothing while this process has not yet received its own broker epoch, so it is repeated
-        // here.
+        // check cannot work until this process knows its own broker epoch, so it is repeated here.
         self.lifecycle.check_not_replaced(&self.image)?;
 
-        // The controller can order its brokers to refuse clients, when there is evidence that this cluster
-        // was started by mistake in place of an older one. The field holds the reason for as long as that
-        // lasts.
+        // The controller orders its brokers to refuse clients while there is evidence that this cluster was
+        // started by mistake in place of an older one. `suspension` holds the reason.
         self.lifecycle.gate.set_suspension(progress.suspension);
         self.committed = Some(MetadataOffset(progress.committed));
         self.name_refresher.update(&self.image, &self.controllers, &self.publisher.settings);
 
         if self.updater.is_behind() {
-            // The replicas missed metadata because the disk hung. If it works again, the updater replaces the
-            // empty delta with the changes that they missed.
+            // The replicas missed metadata because the disk hung. If the disk has recovered, the updater
+            // replaces the empty delta with the changes that they missed.
             self.apply_to_replicas(Some(Delta::default())).await?;
         } else if self.logs_open && self.image.offset() >= self.committed {
             self.publisher.mark_current(self.clock.mono());

@@ -1,5 +1,6 @@
-//! Looks up the host names of the other nodes before they are needed. A broker may first connect to a node at
-//! a failover, when DNS is slow or down, and long after that node has changed its address.
+//! Looks up the host names of the other nodes before they are needed. A broker may not connect to a node
+//! until a failover. DNS may be slow or down at that moment, and the node's address may have changed long
+//! before.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use minikafka_security::{LookupBudget, Resolver};
 use super::controllers::Controllers;
 use crate::settings::BrokerSettings;
 
-/// How often all nodes are looked up again. A JVM caches an address for as long.
+/// How often all nodes are looked up again. This matches the JVM's default DNS cache time.
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The time budget of a look-up is zero, because it only fills the resolver's cache.
 const NO_WAIT: LookupBudget = LookupBudget { first: Duration::ZERO, refresh: Duration::ZERO };

@@ -19,8 +19,9 @@ use crate::metadata_cache::MetadataCache;
 const ROUNDS_PER_SESSION: u32 = 6;
 const MIN_ROUND: Duration = Duration::from_millis(250);
 const MAX_ROUND: Duration = Duration::from_millis(1500);
-/// A probe takes up to four round trips: TCP, TLS, the check of the peer's identity, and the request. Over a
-/// slow link it gets the time for five. Otherwise every new active controller would be reported and replaced.
+/// A probe takes up to four round trips: TCP, TLS, the check of the peer's identity, and the request. A round
+/// lasts at least five. Otherwise, on a slow link, every new active controller would be reported as
+/// unreachable and replaced.
 const ROUND_TRIPS_PER_PROBE: u32 = 5;
 
 /// Probes the controllers whenever `is_waiting` is true, which means that a registration or heartbeat has
@@ -60,8 +61,8 @@ async fn probe_voters(controllers: &Controllers, metadata: &MetadataCache, round
         let results = join_all(probes).await;
         let statuses: Vec<_> = results.into_iter().filter_map(|result| result.ok().flatten()).collect();
 
-        // Only the active controller responds without an error. Of the others, the one in the highest term
-        // has the latest knowledge of who is active.
+        // Only the active controller responds without an error. Among the standbys, the one with the highest
+        // term knows best which controller is active.
         let has_reached_active = statuses.iter().any(|status| response_error(Some(status)).is_none());
         let newest = statuses.into_iter().max_by_key(|status| (status.term, status.active_controller));
         if !has_reached_active

@@ -1,8 +1,9 @@
-//! Applies metadata to the replicas on another thread, because opening many logs can outlast a session.
+//! Applies metadata to the replicas on another thread, because opening many logs can take longer than the
+//! broker's session timeout.
 //!
-//! If that thread hangs on the disk, clients must still learn of new leaders. Later metadata is then only
-//! published, and applied in one step when the thread returns. Meanwhile the disk watchdog reports the
-//! replicas that miss a change as hung.
+//! If that thread hangs on the disk, clients must still learn of new leaders. Later metadata is then
+//! published to clients only. The replicas receive it in one step when the thread returns. Meanwhile the disk
+//! watchdog reports the replicas that miss a change as hung.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ type UpdateResult = Result<(), MetadataWentBack>;
 /// Runs one update of the replicas at a time.
 pub(super) struct ReplicaUpdater {
     publisher: Arc<MetadataPublisher>,
-    /// The update that hangs on the disk. No other is started until its thread returns.
+    /// The update that hangs on the disk. No other update starts until its thread returns.
     blocked: Option<BlockedUpdate>,
 }
 

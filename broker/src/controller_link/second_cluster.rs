@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::settings::BrokerSettings;
 
-/// How many controller addresses get a warning in one period of the [`WarningLimiter`].
+/// In each period of the [`WarningLimiter`], up to this many controller addresses get one warning each.
 const MAX_LOGGED_REFUSALS: usize = 8;
 
 /// Collects the refusals by controllers of another founding.
@@ -37,7 +37,6 @@ impl SecondCluster {
             clock,
             checkpoint: settings.log_dir.join(METADATA_CHECKPOINT),
             foreign: Mutex::new(ForeignControllers::new(settings.session_timeout)),
-            // In each period, one warning is logged for each controller address.
             warnings: WarningLimiter::new(MAX_LOGGED_REFUSALS, 1),
             last_refusal: watch::Sender::default(),
         }
@@ -60,7 +59,7 @@ impl SecondCluster {
         }
     }
 
-    /// Completes with the error with which the broker must exit.
+    /// Waits until the refusals prove that a second cluster has taken over, and returns the fatal error.
     pub(super) async fn taken_over(&self) -> String {
         let mut receiver = self.last_refusal.subscribe();
         let refusal = receiver.wait_for(Option::is_some).await.ok().and_then(|refusal| refusal.clone());

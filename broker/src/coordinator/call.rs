@@ -42,7 +42,7 @@ impl Call {
         }
     }
 
-    /// Returns the gRPC message. Its id is set when it is queued for a peer.
+    /// Returns the gRPC message. `Peers` sets the message's id when it queues the call.
     pub(super) fn encode(self) -> TransactionCall {
         match self {
             Call::WriteMarker { at, leader_epoch, marker, v2 } => TransactionCall {

@@ -81,7 +81,6 @@ impl GroupCoordinator {
             longest_load_ms: AtomicU64::new(0),
         });
 
-        // The topic's broker keys begin with `offsets.topic`.
         let topic = InternalTopic::new(
             OFFSETS_TOPIC,
             "offsets.topic",
@@ -157,7 +156,8 @@ impl GroupCoordinator {
         );
     }
 
-    /// Like [`GroupCoordinator::submit`], for a transactional commit or a marker that must pass `check`.
+    /// Like [`GroupCoordinator::submit`], for a transactional offset commit or a transaction marker. The
+    /// operation runs only if the partition's replica passes `check`.
     pub(crate) fn submit_checked<T: TryFrom<Response, Error = ErrorCode>>(
         &self,
         at: TopicPartition,
@@ -179,7 +179,7 @@ impl GroupCoordinator {
         self.runtime.list(visit)
     }
 
-    /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
+    /// Visits the active shards. Returns one code per shard: NONE if it was visited, or else an error.
     pub(crate) fn read_all(&self, visit: impl FnMut(&Groups)) -> Vec<ErrorCode> {
         self.runtime.read_all(visit)
     }
@@ -260,7 +260,7 @@ struct Counters {
     expirations: Count,
     /// The offsets that were deleted.
     deletions: Count,
-    /// The assignments that classic groups completed. The next two count those of the other group types.
+    /// The completed assignments, with one counter for each group type.
     classic_rebalances: Count,
     consumer_rebalances: Count,
     share_rebalances: Count,

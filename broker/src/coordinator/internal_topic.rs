@@ -26,7 +26,7 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The topic in which a coordinator stores its state: `__consumer_offsets` or `__transaction_state`.
 pub(super) struct InternalTopic {
     name: &'static str,
-    /// The common start of the topic's broker keys, such as `offsets.topic`.
+    /// The prefix of the broker configuration keys for this topic, such as `offsets.topic`.
     prefix: &'static str,
     config: Arc<Resolved>,
     diagnostics: Arc<Diagnostics>,
@@ -39,7 +39,7 @@ struct State {
     first_metadata_at: Option<Instant>,
     /// When this broker last tried to create the topic or to make it compacted.
     last_request: Option<Instant>,
-    /// Whether it has warned that the cluster has outgrown the topic's replication factor.
+    /// Whether this broker has warned that the cluster has outgrown the topic's replication factor.
     has_warned_about_factor: bool,
 }
 
@@ -61,9 +61,9 @@ impl InternalTopic {
     /// Returns the replication factor with which the topic is created.
     ///
     /// An explicitly configured factor is used as it is. The default is lowered to the size of the cluster,
-    /// so that a small cluster works without configuration. That size counts stopped brokers, and brokers
-    /// that have not registered but that the voter list or `default.replication.factor` suggests. It leaves
-    /// out cordoned brokers, which get no new replicas.
+    /// so that a small cluster works without configuration. That size includes stopped brokers, but not
+    /// cordoned ones, which get no new replicas. It is raised if the voter list or
+    /// `default.replication.factor` suggests that more brokers have yet to register.
     pub(super) fn replication_factor(&self, image: &Image) -> usize {
         let config = &self.config;
         let key = self.key("replication.factor");
@@ -128,7 +128,7 @@ impl InternalTopic {
         }
     }
 
-    /// Allows one request to the controller in each [`RETRY_INTERVAL`].
+    /// Returns whether a request may be sent to the controller. One is allowed per [`RETRY_INTERVAL`].
     fn try_begin_request(&self) -> bool {
         let mut state = self.state.lock();
         let due = state.last_request.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL);

@@ -1,7 +1,8 @@
-//! Sends the calls of transactions and share groups to other brokers, over one gRPC stream for each.
+//! Sends the calls of transactions and share groups to other brokers, over one gRPC stream per broker.
 //!
-//! A stream opens at the first call. Calls that are queued together share a message, and none waits for a
-//! timer or for an earlier result. When a stream fails, so do its calls, and the next call opens another.
+//! A stream opens at the first call. Calls that are queued together share a message. No call waits for a
+//! linger timer or for an earlier result. When a stream fails, so do its calls, and the next call opens
+//! another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,14 +25,13 @@ use super::call::Call;
 use crate::fetcher::{FetcherContext, connect};
 use crate::grpc_limits::{CALLS_PER_MESSAGE, MAX_PENDING_CALLS};
 
-/// How long a call waits for its result. This is longer than a working peer takes to report a timeout of its
-/// own.
+/// How long a call waits for its result. A working peer reports its own timeout sooner than this.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Calls or results share a message only up to this size, which is far below what the receiver accepts.
 const MAX_SHARED_BYTES: usize = 1 << 20;
 
-/// Groups calls or results into messages: one for all, or one for each if together they are too large.
+/// Puts all calls or results into one message, or each into its own if together they are too large.
 pub(crate) fn split_if_large<M: Message>(calls: Vec<M>) -> Vec<Vec<M>> {
     if calls.iter().map(Message::encoded_len).sum::<usize>() <= MAX_SHARED_BYTES {
         return vec![calls];
@@ -66,8 +66,8 @@ impl Peers {
         Arc::new(Peers { context, links: Mutex::default() })
     }
 
-    /// Queues a call before it returns. The future yields one error code for each partition of the call,
-    /// which is NETWORK_EXCEPTION if no result arrives.
+    /// Queues a call immediately, without waiting to be polled. The future yields one error code for each
+    /// partition of the call, or NETWORK_EXCEPTION for each if no result arrives.
     pub(super) fn call(
         self: &Arc<Self>,
         peer: BrokerId,
@@ -84,7 +84,8 @@ impl Peers {
         })
     }
 
-    /// Queues a call that concerns no producer. The result is `None` if the stream fails or times out.
+    /// Queues a call without producer fields, as share groups use. The result is `None` if the stream fails
+    /// or times out.
     pub(super) fn send(
         self: &Arc<Self>,
         peer: BrokerId,
@@ -171,7 +172,7 @@ impl Peers {
         Ok(())
     }
 
-    /// Passes the results that arrived on a peer's stream to their callers. Ignores those with an unknown id.
+    /// Passes the results from a peer's stream to their callers. A result with an unknown id is ignored.
     fn complete(&self, peer: BrokerId, results: Vec<TransactionResult>) {
         let mut links = self.links.lock();
         let link = links.open.get_mut(&peer).expect("a link is removed only after its stream has ended");

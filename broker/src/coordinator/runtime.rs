@@ -40,7 +40,7 @@ pub(super) struct Slot<S: StateMachine> {
     shard: Mutex<LocalShard<S>>,
     /// Makes the shard's task poll the shard.
     wake: Notify,
-    /// How many of the shard's operations wait in its partition's queue. No later one may overtake them.
+    /// How many operations wait in the partition's job queue. A later operation must not overtake them.
     queued: AtomicU64,
 }
 
@@ -197,7 +197,7 @@ where
     }
 
     /// Runs an operation that writes a transactional batch or a marker, if `check` passes. Only the shard
-    /// writes to its partition, so its lock keeps the result of the check valid.
+    /// writes to its partition, so the result of the check stays valid while the shard's lock is held.
     pub(super) fn submit_checked(
         &self,
         at: TopicPartition,
@@ -236,8 +236,8 @@ where
         Ok(())
     }
 
-    /// Visits the active shards that are not stalled. Returns NONE for each of them, and an error for each
-    /// other shard.
+    /// Visits the active shards that are not stalled. Returns one code for each partition that this broker
+    /// leads: NONE if its shard was visited, or else an error.
     pub(super) fn read_all(&self, mut visit: impl FnMut(&S)) -> Vec<ErrorCode> {
         let mut read = |at| self.try_inspect(at, |shard| shard.machine().map(&mut visit))?;
         self.led_partitions().into_iter().map(|at| read(at).err().unwrap_or(ErrorCode::None)).collect()
@@ -248,7 +248,7 @@ where
         let led_partitions = self.led_partitions();
         let mut slots = self.slots.write();
 
-        // Every task is woken. One whose slot is gone resigns its shard and exits.
+        // Wake every shard's task. A task whose slot has been removed resigns its shard and exits.
         slots.retain(|at, slot| {
             slot.wake.notify_one();
             led_partitions.binary_search(at).is_ok()
@@ -265,7 +265,7 @@ where
         let slot =
             Arc::new(Slot { shard: Mutex::new(shard), wake: Notify::new(), queued: AtomicU64::new(0) });
 
-        // `isolate` runs a task that may block on the disk.
+        // The task may block on the disk, so it runs through the scheduler.
         let task = Arc::clone(self).drive(at, Arc::clone(&slot));
         tokio::spawn(self.replicas.scheduler.isolate(task));
         slot
@@ -285,8 +285,7 @@ where
             log.finish_appends();
 
             // The shard needs the high watermark to advance, so ask the replica for a wake-up. `park` returns
-            // false if the replica has already changed since the poll, and the shard is then polled again at
-            // once.
+            // false if the replica has already changed since the poll, and the shard is then polled again.
             let mut has_replica_changed = false;
             if watcher.is_none()
                 && let Some(high_watermark) = next.lagging_high_watermark
@@ -326,9 +325,9 @@ where
         let mut shard = slot.shard.lock();
         shard.poll(now, &self.metadata.load(), log);
 
-        // Only the time before the first append is reported as coordinator work, which marks the broker as
-        // slow for several seconds. A slow append is the disk's fault, and is tracked separately: it counts
-        // only until the next fast one.
+        // Report only the time before the first append as coordinator work, because slow coordinator work
+        // marks the broker as slow for 10 s. A slow append is the disk's fault and is tracked separately: it
+        // counts only until the next fast append.
         let work_ended = log.append_started.unwrap_or_else(|| self.clock.mono());
         self.replicas.diagnostics.disk.record_coordinator_operation(now.mono, work_ended);
 
@@ -367,7 +366,7 @@ where
         }
     }
 
-    /// Reports to the diagnostics that a write was not committed, if it was to the offsets topic.
+    /// Records for diagnostics that a write to `__consumer_offsets` was not committed. Ignores other topics.
     fn record_failed_commit(&self, at: TopicPartition) {
         if self.topic == OFFSETS_TOPIC
             && let Some(hosted) = self.replicas.get(at)

@@ -36,7 +36,8 @@ use super::peers::Peers;
 use crate::error_code::HasErrorCode;
 use crate::fetcher::FetcherContext;
 
-/// The most partitions in one call for high watermarks, which keeps it far below the size limit of a message.
+/// The maximum number of partitions in one HighWatermarks call. It keeps the call far below the message size
+/// limit.
 const PARTITIONS_PER_CALL: usize = 10_000;
 
 /// The minimum time between two warnings that a state cannot be stored.
@@ -184,7 +185,6 @@ impl SharePartitionManager {
         let is_load = call.write.is_none();
         let this = Arc::clone(self);
         let task = async move { this.call(call).await };
-        // `isolate` starts a task that may block on the disk.
         if is_load { self.context.replicas.scheduler.isolate(task).boxed() } else { task.boxed() }
     }
 
@@ -215,14 +215,13 @@ impl SharePartitionManager {
         self.update(|leader, now| leader.complete_with(now, &call, result, &epochs));
     }
 
-    /// Sends a call to the group's coordinator, which may be this broker. Takes a write's state out of
-    /// `call`.
+    /// Sends a call to the group's coordinator, which may be this broker. Leaves `call.write` empty.
     async fn send_to_coordinator(&self, call: &mut StateCall) -> StateResult {
         let request = match call.write.take() {
             Some(state) => StateRequest::Write(state),
             None => {
                 let initial_offset = match self.initial_offset(call).await {
-                    // A new leader cannot tell its high watermark yet. The load goes ahead, because only a
+                    // A new leader does not know its high watermark yet. The load goes ahead, because only a
                     // group without state needs the offset.
                     Err(ErrorCode::OffsetNotAvailable) => UNKNOWN_OFFSET,
                     found => found?,
@@ -352,8 +351,8 @@ impl SharePartitionManager {
         Some(result.map(encode_result).boxed())
     }
 
-    /// Serves a coordinator's call as a partition leader: returns the high watermark of each partition. It is
-    /// [`UNKNOWN_OFFSET`] where this broker cannot tell. The call does not wait for a slow disk.
+    /// Serves a coordinator's call as a partition leader: returns the high watermark of each partition, or
+    /// [`UNKNOWN_OFFSET`] if this broker does not know it. The call does not wait for a slow disk.
     pub(crate) fn serve_high_watermarks(&self, call: &HighWatermarks) -> TransactionResult {
         let high_watermark = |at| {
             let hosted = self.context.replicas.get(at)?;

@@ -60,7 +60,7 @@ pub(crate) struct TransactionCoordinator {
     /// Writes the markers for `__consumer_offsets`.
     groups: Arc<GroupCoordinator>,
     peers: Arc<Peers>,
-    /// The markers that the shards have requested. They do so under their locks, so another task sends them.
+    /// The markers to send. A shard requests a marker under its lock, so a separate task does the sending.
     markers: Mutex<mpsc::UnboundedReceiver<MarkerWrite>>,
     /// How many transactions have ended, for each of the [`OUTCOMES`].
     ended: Arc<[Count; 4]>,
@@ -96,7 +96,7 @@ impl TransactionCoordinator {
         let runtime = Arc::new(CoordinatorRuntime::<Transactions> {
             broker: context.id,
             topic: TRANSACTION_TOPIC,
-            // The runtime gives each shard a random `seed`. `seeded` is a bug that only tests enable.
+            // The runtime gives each shard a random `seed`. Only tests enable a `seeded` bug.
             config: ShardConfig { machine, write_timeout: WRITE_TIMEOUT, seed: 0, seeded: None },
             clock: context.clock,
             metadata: Arc::clone(&context.metadata),
@@ -111,7 +111,7 @@ impl TransactionCoordinator {
             runtime,
             topic: InternalTopic::new(
                 TRANSACTION_TOPIC,
-                // The common start of the topic's broker keys.
+                // The prefix of the topic's broker configuration keys.
                 "transaction.state.log",
                 Arc::clone(&config),
                 Arc::clone(&context.replicas.diagnostics),
@@ -182,7 +182,8 @@ impl TransactionCoordinator {
         if broker == self.runtime.broker { self.serve(call) } else { self.peers.call(broker, call).boxed() }
     }
 
-    /// Starts a call after the earlier ones of its partition. The future only waits for the result.
+    /// Runs a call on this broker. The call is queued before this function returns, so the calls for one
+    /// partition keep their order. The future only waits for the result.
     pub(crate) fn serve(self: &Arc<Self>, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
         let count = call.partition_count();
         match call {
@@ -265,7 +266,6 @@ impl TransactionCoordinator {
             Some(TRANSACTION_TOPIC) => ready(ErrorCode::InvalidTopicException).boxed(),
             Some(OFFSETS_TOPIC) => self.write_offsets_marker(at, marker, v2),
             _ => match self.runtime.replicas.write_marker(at, marker, v2, WRITE_TIMEOUT) {
-                // The write has ended at once, or `Waiting` completes with its commit.
                 AppendResult::Done(outcome) => ready(outcome.code()).boxed(),
                 AppendResult::Held(_) => unreachable!("only batches of clients are held"),
                 AppendResult::Waiting(delayed) => delayed
@@ -313,7 +313,7 @@ impl TransactionCoordinator {
         self.runtime.list(visit)
     }
 
-    /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
+    /// Visits the active shards. Returns one code per shard: NONE if it was visited, or else an error.
     pub(crate) fn read_all(&self, visit: impl FnMut(&Transactions)) -> Vec<ErrorCode> {
         self.runtime.read_all(visit)
     }
@@ -344,8 +344,8 @@ impl TransactionCoordinator {
     }
 }
 
-/// Queues a shard's marker for sending, or counts and logs its event. Transactional ids are quoted, so that
-/// they cannot forge a log line.
+/// Handles a shard's event: queues a marker for sending, or updates the metrics and the log. Transactional
+/// ids are quoted, so that they cannot forge a log line.
 fn handle_event(event: TransactionEvent, markers: &mpsc::UnboundedSender<MarkerWrite>, ended: &[Count; 4]) {
     match event {
         TransactionEvent::WriteMarker(write) => drop(markers.send(write)),

@@ -24,7 +24,7 @@ pub(crate) struct TransactionalWrite {
     pub(crate) producer: Producer,
     /// The partition and the first sequence of each batch.
     pub(crate) batches: Vec<(TopicPartition, Sequence)>,
-    /// Whether the partitions are added to the transaction, rather than only checked.
+    /// Whether the request uses transaction version 2, in which verification also adds the partitions.
     pub(crate) v2: bool,
     /// Whether the client knows TRANSACTION_ABORTABLE.
     pub(crate) knows_abortable: bool,
@@ -34,9 +34,9 @@ impl TransactionCoordinator {
     /// Asks the coordinator whether the transaction includes the batches' partitions, and returns a guard or
     /// an error for each batch.
     ///
-    /// A guard records the position in the leader's log at which the verification began. The batch is
-    /// appended with it, so that the leader can refuse the batch if a marker has ended the transaction since
-    /// then.
+    /// A guard records the position in the leader's log at which the verification began. The leader checks
+    /// the guard when it appends the batch, and refuses the batch if a marker has ended the transaction in
+    /// between.
     ///
     /// The coordinator is not called if the transaction is already open on all the partitions. Every failure
     /// to get its response is reported as COORDINATOR_NOT_AVAILABLE.
@@ -49,7 +49,7 @@ impl TransactionCoordinator {
             return vec![Err(ErrorCode::InvalidProducerIdMapping); batches.len()];
         }
 
-        // The guards come first, so that a marker that is written during the call invalidates them.
+        // Take the guards before the call, so that a marker that is written during the call invalidates them.
         let mut guards = Vec::new();
         // The indexes of the batches in whose partitions the transaction is not open yet.
         let mut unconfirmed = Vec::new();
@@ -118,8 +118,7 @@ impl TransactionCoordinator {
 
 /// Translates the error of an AddPartitions call into one that a client expects from a write. Temporary
 /// failures become COORDINATOR_NOT_AVAILABLE. TxnOffsetCommit sends that code as it is. Produce replaces it
-/// with NOT_ENOUGH_REPLICAS, which every producer retries. `v2` means transaction version 2 (KIP-890), and
-/// `knows_abortable` that the client knows TRANSACTION_ABORTABLE.
+/// with NOT_ENOUGH_REPLICAS, which every producer retries. The two flags are those of `TransactionalWrite`.
 fn error_for_producer(code: ErrorCode, v2: bool, knows_abortable: bool) -> ErrorCode {
     match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,

@@ -1,7 +1,7 @@
 //! Measures how long this process has run without a pause.
 //!
-//! The monotonic clock goes on while a process is stopped, and in a virtual machine whose laptop sleeps. Work that
-//! has waited through such a pause is not late because of the disk.
+//! The monotonic clock keeps running while a process is stopped, or while the host of its virtual machine
+//! sleeps. The disk must not be blamed for work that has waited through such a pause.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use super::readings::Readings;
 use super::stalls::{PendingWrite, Stalls, WriteTerms};
 
-/// The most clients that get an entry of their own. Further ones share the entry "(other clients)".
+/// The maximum number of clients with their own entry. Further clients share the entry "(other clients)".
 const MAX_CLIENTS: usize = 1000;
 /// The limit on each list of one client: topics, groups, errors and so on.
 const MAX_ITEMS: usize = 16;
@@ -109,7 +109,7 @@ impl Drop for WaitGuard<'_> {
     }
 }
 
-/// Cuts a name that a client has chosen, before it is kept.
+/// Truncates a name that a client has chosen to `MAX_NAME_BYTES`, so that it can be stored.
 pub(super) fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
 }
@@ -144,6 +144,7 @@ impl Clients {
         {
             *name = shortened(name).to_owned();
         }
+
         let entries = &mut *self.entries.lock();
         let now = self.clock.mono();
 
@@ -154,6 +155,7 @@ impl Clients {
             identity =
                 ClientIdentity { client_id: "(other clients)".to_owned(), ..ClientIdentity::default() };
         }
+
         let entry = entries.entry(identity).or_insert_with(|| {
             let state = State { first_seen: now, last_seen: now, ..State::default() };
             Arc::new(Entry { clock: self.clock, state: Mutex::new(state) })
@@ -164,8 +166,7 @@ impl Clients {
         Connection { entry: Arc::clone(entry), number: state.connections_opened }
     }
 
-    /// Reports all clients, after dropping those that have no connection and were last seen [`RETENTION`]
-    /// ago.
+    /// Reports all clients, after dropping the disconnected ones that have been idle for [`RETENTION`].
     pub(crate) fn list(&self, broker: BrokerId, image: &Image) -> BrokerClients {
         let mut entries = self.entries.lock();
         let now = self.clock.mono();
@@ -175,6 +176,7 @@ impl Clients {
         });
         let listed = entries.clone();
         drop(entries);
+
         let clients = listed.into_iter().map(|(identity, entry)| {
             let state = entry.state.lock();
             let stalled_writes = state.stalls.list(image, now);
@@ -183,7 +185,7 @@ impl Clients {
         BrokerClients { broker, clients: clients.collect(), topics_with_aborts: BTreeSet::new() }
     }
 
-    /// The current failures on one topic or on all, most recent first.
+    /// Returns the failed writes of the last `WINDOW_SECONDS`, newest first. `None` selects all topics.
     pub(crate) fn failed_writes(&self, topic: Option<&str>) -> Vec<FailedWrites> {
         self.failed_writes_within(Duration::from_secs(WINDOW_SECONDS), |name| {
             topic.is_none_or(|it| it == name)
@@ -275,7 +277,7 @@ impl Clients {
     }
 }
 
-/// Removes the client without a connection that was seen longest ago. Returns whether there is one.
+/// Evicts the least recently seen client that has no connection. Returns false if all are connected.
 fn evict_idle_client(entries: &mut BTreeMap<ClientIdentity, Arc<Entry>>) -> bool {
     let idle = entries.iter().filter_map(|(identity, entry)| {
         let state = entry.state.lock();
@@ -315,6 +317,7 @@ impl State {
             let recent = self.seconds.iter().filter(|(number, _)| *number >= oldest);
             (1000 * recent.map(|(_, traffic)| of(traffic)).sum::<u64>()).div_ceil(elapsed)
         };
+
         let errors = self.errors.iter().map(|((api, error), (count, last))| ClientError {
             api: api.name().to_owned(),
             error: error.name().to_owned(),
@@ -487,8 +490,7 @@ impl Activity {
         }
     }
 
-    /// Records the topics of a ShareFetch request. It has no isolation level, because the share group sets
-    /// that.
+    /// Records the topics of a ShareFetch request. The isolation level is a setting of the share group.
     pub(crate) fn share_fetches<'a>(&self, topics: impl Iterator<Item = &'a str>) {
         self.update(|state, _| {
             topics.take(MAX_ITEMS).for_each(|topic| remember_name(&mut state.activity.consumes_from, topic));
@@ -507,7 +509,7 @@ impl Activity {
         });
     }
 
-    /// Records a request that exceeded a quota. The connection is muted `until` then.
+    /// Records a request that exceeded a quota. `time` is its throttle time, which ends at `until`.
     pub(crate) fn throttled(&self, quota: &Quota, time: Duration, until: Mono) {
         self.update(|state, _| {
             let (known, end) = state.throttled.entry(quota.kind).or_default();
@@ -530,9 +532,8 @@ impl Activity {
         });
     }
 
-    /// Records a write that failed for a reason that `explain` could not derive from the state of the
-    /// cluster. `why` describes the failure, and is called only for the first one of each partition and
-    /// error.
+    /// Records a write that failed with an error that clients do not retry, or that the lab has injected.
+    /// `why` describes the failure, and is called only if the partition and error are not listed yet.
     pub(crate) fn write_failed(
         &self,
         topic: &str,
@@ -545,6 +546,7 @@ impl Activity {
             let error = error.name();
             let now = clock.mono();
             state.activity.rejected_writes += 1;
+
             let is_same =
                 |it: &FailedWrites| it.partition == partition && it.topic == topic && it.error == error;
             if let Some((known, at)) = state.failed_writes.iter_mut().find(|(it, _)| is_same(it)) {

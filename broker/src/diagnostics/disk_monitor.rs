@@ -90,7 +90,8 @@ impl DiskMonitor {
     }
 
     /// Records how long an operation held the lock of a coordinator shard. The cost of an operation grows
-    /// with its group, so a slow one is followed by more, and any task may have to wait for that lock.
+    /// with its group, so more slow operations are likely to follow, and any task may have to wait for that
+    /// lock.
     pub(crate) fn record_coordinator_operation(&self, started: Mono, ended: Mono) {
         if ended.since(started) >= SLOW_APPEND {
             self.coordinator_slow_until.set(ended.after(REMEMBERED_FOR));
@@ -111,13 +112,13 @@ impl DiskMonitor {
         self.delay_started.clear_if(started);
     }
 
-    /// Returns how long the last injected delay took, or the current one has taken, if that is slow.
+    /// Returns the duration of the current or the last injected delay, whichever is longer. Returns `None` if
+    /// that is below `SLOW_APPEND_MS`.
     pub(crate) fn injected_delay_ms(&self) -> Option<u64> {
         let current =
             self.delay_started.get().map(|started| self.clock.mono().since(started).as_millis() as u64);
         let is_last_relevant = self.faults.has(FaultKind::Disk) && self.is_in_future(&self.last_delay_until);
         let last = is_last_relevant.then(|| self.last_delay_ms.load(Relaxed));
-        // `None` is less than any `Some`, so this is the longer of the delays that exist.
         current.max(last).filter(|ms| *ms >= SLOW_APPEND_MS)
     }
 

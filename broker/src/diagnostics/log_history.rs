@@ -1,5 +1,5 @@
 //! Keeps a history of each replica's offsets and ISR changes, from which `explain` reads trends. The offsets
-//! are sampled periodically, so that appends do no work for it.
+//! are sampled periodically, so that the history adds no work to an append.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::partition::{Partition, Partitions};
 
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Samples all replicas, followers too, so that a new leader has a history. It waits for no replica's lock.
+/// Samples every replica without waiting for its lock. Followers are included, so that a new leader already
+/// has a history.
 pub(crate) fn sample(partitions: &Partitions, image: &Image, now: Mono) {
     for hosted in partitions.all() {
         let summary = hosted.summary();
@@ -44,7 +45,7 @@ fn sample_followers(hosted: &Partition, now: Mono) {
 }
 
 /// Records the replicas that have left an ISR, unless a reassignment or a controlled shutdown has removed
-/// them. It reads each metadata change, because a replica could leave and return between two samples.
+/// them. It runs for each metadata change, because a replica could leave and return between two samples.
 pub(crate) fn record_isr_changes(partitions: &Partitions, image: &Image, delta: &Delta, now: Mono) {
     // A broker's earlier state counts too, because the same delta may also end its shutdown.
     let is_stopping = |id: &BrokerId| {

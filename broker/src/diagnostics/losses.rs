@@ -1,5 +1,5 @@
-//! Remembers where committed records were lost. Writes work again afterwards, and the event ring soon drops the
-//! warning, so nothing else would show it to an operator who asks the next morning.
+//! Remembers where committed records were lost. Writes succeed again after a loss, and the event ring soon
+//! drops the warning, so nothing else would show the loss to an operator the next morning.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use minikafka_model::{BrokerId, Mono};
 use parking_lot::Mutex;
 
 const REMEMBERED_FOR: Duration = Duration::from_secs(24 * 3600);
-/// The most partitions that one explanation names for a broker.
+/// The maximum number of partitions that one explanation names for a broker.
 const MAX_LISTED: usize = 3;
 
 /// One report that committed records are gone.
@@ -52,7 +52,7 @@ impl Losses {
         topics.into_iter().cloned().collect()
     }
 
-    /// The recent losses in all partitions of `topic` or, if that is empty, of all topics.
+    /// Describes the recent losses in the partitions of `topic`. An empty name selects all topics.
     pub(crate) fn concerning(&self, topic: &str, now: Mono) -> Vec<Recent> {
         let broker = self.broker;
         let losses = self.by_partition.lock();

@@ -1,6 +1,7 @@
 //! Records what the broker does: events, metrics, clients, write traces and disk and follower timings.
 //!
-//! The `explain` and `http` modules read these records. No replication decision uses them.
+//! The `explain` and `http` modules read these records. No replication decision uses them, with one
+//! exception: the disk timings also drive the scheduler and the disk watchdog, which reports hung replicas.
 
 mod awake_time;
 mod clients;
@@ -39,10 +40,10 @@ pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.
 const CONTROLLER_SILENCE_LIMIT: Duration = Duration::from_millis(1500);
-/// The errors of a write that too few replicas have taken. `explain` shows them with the ISR of that moment.
+/// The errors of a write that reached too few replicas. `explain` shows them with the ISR at that time.
 const REPLICATION_ERRORS: [ErrorCode; 3] =
     [ErrorCode::NotEnoughReplicas, ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::RequestTimedOut];
-/// The maximum number of concurrent explain and trace queries. Each connects to every node.
+/// The maximum number of concurrent explain and trace queries. Each query connects to every node.
 const MAX_QUERIES: usize = 16;
 /// The maximum number of threads that report on many logs or groups for those queries.
 const MAX_SCANS: usize = 4;
@@ -179,7 +180,7 @@ impl Diagnostics {
             }
         }
 
-        // The replica reports these itself, and names the missing followers.
+        // The replica emits its own event for these two errors, which names the missing followers.
         if matches!(failed.code, ErrorCode::NotEnoughReplicas | ErrorCode::RequestTimedOut) {
             return;
         }

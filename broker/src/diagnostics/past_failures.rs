@@ -1,5 +1,5 @@
-//! Remembers the writes and offset commits that have failed because too few replicas took them, each with the
-//! ISR of that moment. By the time an operator runs `explain`, the missing follower may be back.
+//! Remembers the writes and offset commits that have failed because they reached too few replicas, each with
+//! the ISR at that time. By the time an operator runs `explain`, the missing follower may be back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -15,8 +15,8 @@ const MAX_PARTITIONS: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Readings {
-    /// Each connection's number and readings, oldest connection first. A reading has the time of its first
-    /// fetch.
+    /// Each connection's number and readings, oldest connection first. Each reading is paired with the time
+    /// of its first fetch.
     connections: VecDeque<(u64, Vec<(Reading, Mono)>)>,
 }
 
@@ -30,8 +30,8 @@ impl Readings {
     ) {
         let index = match self.connections.binary_search_by_key(&connection, |(number, _)| *number) {
             Ok(index) => index,
-            // This connection is older than all tracked ones and may have been dropped, so its start is
-            // unknown.
+            // This connection is older than all tracked ones. It may have been evicted, so its first offsets
+            // are unknown.
             Err(0) if self.connections.len() == MAX_CONNECTIONS => return,
             Err(index) => {
                 self.connections.insert(index, (connection, Vec::new()));

@@ -7,7 +7,8 @@ use std::time::Duration;
 use minikafka_model::Mono;
 use parking_lot::Mutex;
 
-/// A refusal is explained for this long after its last occurrence, and logged again after as long.
+/// How long `explain` shows a refusal after its last occurrence. A repeated refusal is also logged at most
+/// once in this time.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 /// How many topics are remembered. Internal topics may exceed the limit, so that a client that names
 /// thousands of topics cannot hide them.
@@ -53,7 +54,7 @@ impl RefusedTopics {
         self.0.lock().clear();
     }
 
-    /// The recent reasons for refusing `topic` and the internal topics, by name.
+    /// Returns the recent reasons for refusing `topic` and the internal topics, keyed by topic name.
     pub(crate) fn concerning(&self, topic: &str, now: Mono) -> BTreeMap<String, String> {
         let refusals = self.0.lock();
         let recent = refusals.iter().filter(|(_, refusal)| now.since(refusal.last) < REMEMBERED_FOR);

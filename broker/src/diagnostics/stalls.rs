@@ -101,7 +101,7 @@ impl Stalls {
         self.waits.remove(&ticket);
     }
 
-    /// Records a Produce response. A success ends every run of failures, and drops the expired ones.
+    /// Records a Produce response. A success resets every failure streak, and drops the expired retries.
     pub(super) fn responded(&mut self, succeeded: bool, now: Mono) {
         self.unanswered = None;
         if succeeded {
@@ -130,6 +130,7 @@ impl Stalls {
             known.terms = terms;
             return;
         }
+
         if self.retries.len() == MAX_ITEMS {
             // Make space by dropping the entries with another error, and those that are no longer being
             // retried. A new error is thus always recorded. If many partitions fail with the same error, the

@@ -22,7 +22,7 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// index.
 const SUFFIX: &str = "-stray";
 
-/// What the survey thread shares with the rest of the broker.
+/// The state that the survey thread shares with the rest of the broker.
 #[derive(Debug, Default)]
 pub(crate) struct Strays {
     /// The result of the last survey that succeeded.

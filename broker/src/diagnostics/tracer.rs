@@ -66,7 +66,7 @@ impl RecentSteps {
 struct TrackedBatch {
     trace: TraceId,
     at: TopicPartition,
-    /// The offsets of its first and last record.
+    /// The offsets of the batch's first and last records.
     base: Offset,
     last: Offset,
     /// When it was appended.
@@ -110,6 +110,7 @@ impl Tracer {
         for batch in batches.iter_mut().filter(|batch| batch.at == at) {
             visit(batch).into_iter().for_each(|(trace, step)| steps.push(trace, step));
         }
+
         let is_finished = |batch: &TrackedBatch| {
             let done = batch.committed
                 && batch.ticket.is_none()
@@ -186,7 +187,7 @@ impl Tracer {
         self.record_high_watermark(hosted, high_watermark);
     }
 
-    /// Starts to follow a batch's replication. At the limit, it replaces the oldest batch.
+    /// Starts to follow a batch's replication. If `MAX_BATCHES` are tracked, the oldest is evicted.
     fn watch_batch(&self, batch: TrackedBatch) {
         let mut inner = self.inner.lock();
         if inner.batches.len() == MAX_BATCHES {

@@ -11,7 +11,7 @@ use crate::partition::Partition;
 
 /// Minimum interval between events for the same partition and error.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of tracked partition and error pairs.
+/// Maximum number of tracked partition and error pairs. While the table is full, no events are emitted.
 const MAX_KEYS: usize = 1024;
 /// Minimum interval between two searches of a full table for expired keys.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,6 +48,7 @@ impl FailureLimiter {
                 return None;
             }
         }
+
         let (last, failures) = reported.entry((topic.to_owned(), partition, code)).or_insert((NEVER, 0));
         *failures += 1;
         if *last != NEVER && now.since(*last) < MIN_INTERVAL {

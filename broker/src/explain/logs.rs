@@ -22,7 +22,7 @@ use crate::partition::Partition;
 const FAILED_WRITES_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
 
 impl Explainer {
-    /// Describes the logs of `topics` that this broker leads, or of all topics for `None`, and their clients.
+    /// Describes the logs of `topics` that this broker leads, and their clients. `None` selects all topics.
     /// Without `with_segments`, a log's segments are described only if it has a timestamp in the future.
     pub(super) fn led_logs(&self, topics: Option<&[String]>, with_segments: bool) -> LedLogs {
         let image = self.metadata.image();
@@ -187,6 +187,7 @@ impl Explainer {
         if hosted.is_stalled() {
             return None;
         }
+
         let (last_stable, outline) = {
             let replica = &hosted.try_lock()?.replica;
             (replica.last_stable_offset()?, replica.log()?.outline())

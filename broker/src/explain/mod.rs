@@ -57,8 +57,7 @@ const MAX_EVENT_AGE_MS: i64 = 60_000;
 const MAX_TRANSACTIONS: usize = 100;
 /// Maximum number of replicas that are listed because their repair is blocked.
 const MAX_BLOCKED_REPAIRS: usize = 100;
-/// Maximum number of offline leaders that are listed. Each comes with a long reason, which is usually the
-/// same.
+/// Maximum number of offline leaders that are listed. Their reasons are long and usually identical.
 const MAX_OFFLINE_LEADERS: usize = 3;
 /// Maximum number of partitions that [`Explainer::troubled_partitions`] returns.
 const MAX_TROUBLED: usize = 4;
@@ -66,7 +65,7 @@ const MAX_TROUBLED: usize = 4;
 const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
 /// An ISR member that is behind for longer than this cannot be relied on to stay in the ISR.
 const FAILING_LAG: Duration = Duration::from_secs(2);
-/// How long a query waits for the disk, to count the fetches that followers are behind.
+/// How long a query waits for the disk while it counts how many fetches a follower is behind.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Serves explain and trace queries over HTTP, gRPC and the Kafka protocol.
@@ -156,6 +155,7 @@ impl Explainer {
             node: Node::Broker(broker.id),
             addresses: address(broker).into_iter().collect(),
         });
+
         let voters = self.metadata.dynamic_voters();
         if !voters.is_empty() {
             let voters = voters.iter().map(|(id, endpoint)| {
@@ -167,6 +167,7 @@ impl Explainer {
             });
             return brokers.chain(voters).collect();
         }
+
         let controllers = self.settings.controllers.iter().map(|controller| {
             let name = controller.id.map_or_else(|| controller.address.clone(), |id| id.to_string());
             Peer { node: Node::Controller(name), addresses: vec![controller.address.clone()] }
@@ -239,9 +240,9 @@ impl Explainer {
         blocked
     }
 
-    /// Reports whether this broker is registering or stopping. Two special queries get more:
-    /// `PartitionQuery::health` and `PartitionQuery::all_replicas` also list the stragglers, and the ISR
-    /// members that lag by more than [`FAILING_LAG`]. The latter adds the offline replicas and each topic's
+    /// Reports whether this broker is registering or stopping. For `PartitionQuery::health` and
+    /// `PartitionQuery::all_replicas`, it also lists the stragglers and the ISR members that lag by more than
+    /// [`FAILING_LAG`]. For `all_replicas`, it adds the offline replicas and each topic's
     /// `min.insync.replicas`.
     fn service(&self, query: &PartitionQuery, image: &Image, now: Mono) -> ServiceDiagnostics {
         let mut service = ServiceDiagnostics {
@@ -253,6 +254,7 @@ impl Explainer {
         if query.topic.is_empty() {
             service.awaited_directories = self.awaited_directories(image);
         }
+
         if *query == PartitionQuery::health() || *query == PartitionQuery::all_replicas() {
             for hosted in self.partitions.all().iter().filter(|hosted| hosted.removes_stragglers()) {
                 service.removes_stragglers = true;
@@ -293,7 +295,7 @@ impl Explainer {
         awaited.collect()
     }
 
-    /// The partitions that this broker leads with too small an ISR. It locks no replica.
+    /// Lists the partitions that this broker leads and whose ISR is below the minimum. No replica is locked.
     fn below_min_isr(&self, image: &Image) -> Vec<String> {
         let led = image.partitions().filter(|(_, state)| state.leader == Some(self.id));
         let below = led.filter(|(at, state)| {
@@ -326,6 +328,7 @@ impl Explainer {
         let replication_factor = usize::try_from(config.get(keys::DEFAULT_REPLICATION_FACTOR)).unwrap_or(0);
         let min_isr = image.default_replication_config(config, Some(self.id)).min_isr(replication_factor);
         let active_brokers = image.brokers().values().filter(|broker| broker.is_active()).count();
+
         let would_create = self.settings.auto_create_topics
             && image.topic_by_name(&query.topic).is_none()
             && check_topic_name(&query.topic).is_ok()
@@ -372,8 +375,7 @@ impl Explainer {
         let now = self.clock.wall();
         let partition = (query.topic.as_str().into(), PartitionIndex(query.partition));
 
-        // Keep the `MAX_TRANSACTIONS` oldest transactions. If any is dropped, no shard counts as fully
-        // listed.
+        // Keep the oldest `MAX_TRANSACTIONS`. If any transaction is dropped, `listed_shards` is 0.
         let mut oldest = BTreeMap::new();
         let mut complete = true;
         let shards = self.transactions.read_all(|shard| {
@@ -415,6 +417,7 @@ impl Explainer {
         let (_, leader_epoch) = replica.leader().filter(|(id, _)| *id == self.id)?;
         let log = replica.log()?;
         let high_watermark = replica.bounds()?.high_watermark;
+
         let oldest = log.oldest_unstable_transaction(high_watermark).map(|transaction| LoggedTransaction {
             producer_id: transaction.producer,
             first_offset: transaction.first_offset,
@@ -434,7 +437,8 @@ impl Explainer {
         let config = hosted.settings().replica.clone();
         let (status, _) = hosted.status(&self.metadata.load());
 
-        // The log is left out if the replica is locked, and is not read if its disk is stalled or slow.
+        // The log is left out if a slow disk holds up the replica's lock. It is not read if the disk is
+        // stalled or slow.
         let log = hosted.try_lock().and_then(|it| {
             it.replica.log().map(|log| (log.reader(), producer_error(log.producers(), query)))
         });
@@ -561,9 +565,9 @@ impl Explainer {
         Some(Recent { ms_ago: ms(now.since(repair.since)), text })
     }
 
-    /// Reports a broker that has restarted on a log directory that it used before its latest one. Those logs
-    /// may be outdated, and the broker stays fenced until it has recorded that on disk. Returns `None` unless
-    /// a lack of space prevents that write.
+    /// Reports that this broker stays fenced for lack of disk space. That happens after a restart on a log
+    /// directory that it used before its latest one: those logs may be outdated, and the broker must record
+    /// this on disk before it asks to be unfenced.
     fn fenced_on_former_directory(&self, image: &Image) -> Option<Recent> {
         let directory = self.logs.identity().directory;
         let is_former = image.former_directories(self.id).iter().any(|former| former.id == directory);
@@ -596,8 +600,8 @@ impl Explainer {
 }
 
 /// Counts the fetches of `max_bytes` that it takes to get from `from` to the log end, or returns `None` after
-/// [`COUNT_TIMEOUT`]. The log is read on another thread, because the caller's may also serve the health
-/// routes.
+/// [`COUNT_TIMEOUT`]. The log is read on another thread, because the calling thread may also serve the health
+/// endpoints.
 fn count_fetches(log: &LogReader, from: Offset, max_bytes: u64) -> Option<u64> {
     if from >= log.end_offset() {
         return Some(0);
@@ -621,8 +625,7 @@ fn lagging_members(hosted: &Partition, now: Mono) -> Option<(String, Vec<i32>)> 
     (!members.is_empty()).then(|| (partition_key(&hosted.topic, hosted.at.partition.0), members))
 }
 
-/// The key of a partition that has stragglers, and their ids. A *straggler* is a slow follower that the
-/// leader has held out of the ISR and that has not rejoined yet.
+/// For a partition with stragglers, returns its `topic:index` key and their ids.
 fn stragglers(hosted: &Partition) -> Option<(String, Vec<i32>)> {
     let ids = Vec::from_iter(hosted.try_lock()?.replica.status().stragglers.iter().map(|id| id.0));
     (!ids.is_empty()).then(|| (partition_key(&hosted.topic, hosted.at.partition.0), ids))

@@ -1,4 +1,4 @@
-//! Lets this broker's leaders go on without the data that they wait for.
+//! Lets this broker's leaders stop waiting for missing records.
 //!
 //! A leader whose log may lack committed records waits for the brokers or previous data directories that may
 //! still have them. To *release* a partition is to end that wait.
@@ -11,8 +11,8 @@ use minikafka_watch::release::ReleasedPartition;
 use super::Explainer;
 
 impl Explainer {
-    /// Releases the selected partitions as far as `scope` allows, and returns the outcome for each one that
-    /// waits. `is_selected` takes a topic and a partition index.
+    /// Releases the selected partitions as far as `scope` allows, and returns the outcome for each partition
+    /// that was waiting. `is_selected` takes a topic and a partition index.
     pub(crate) fn release(
         &self,
         scope: ReleaseScope,

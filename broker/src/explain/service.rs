@@ -23,8 +23,9 @@ use super::Explainer;
 
 #[tonic::async_trait]
 impl Witness for Explainer {
-    /// Serves one query, whose JSON decides its kind: a check of this node's identity, a query to relay to
-    /// another node, a [`BrokerQuery`], a broker's announcement of its stop, or a query about a partition.
+    /// Serves one query. The shape of its JSON determines the kind: a check of this node's identity, a query
+    /// to relay to another node, a [`BrokerQuery`], a broker's announcement of its stop, or a query about a
+    /// partition.
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let request = request.get_ref();
         let own_identity = self.security.brokers.identity();
@@ -104,8 +105,7 @@ impl Explainer {
         }
     }
 
-    /// Lists the clients, and the topics with aborted transactions that any of them reads as
-    /// `read_uncommitted`.
+    /// Lists the clients, and the topics that have aborted transactions and a `read_uncommitted` reader.
     fn clients(&self) -> BrokerClients {
         let mut report = self.diagnostics.clients.list(self.id, &self.metadata.load());
         let read_uncommitted: BTreeSet<&String> =

@@ -1,5 +1,5 @@
-//! Passes one fetch response to the follower replicas, with the metrics, traces and injected disk delays
-//! around that.
+//! Passes one fetch response to the follower replicas. It also updates metrics and traces, and applies
+//! injected disk delays.
 //!
 //! Each replica returns a [`Next`], which tells the fetcher what to do for that partition: fetch again, back
 //! off, or stop.
@@ -30,7 +30,7 @@ struct HeldAppend {
     leader_end: Offset,
 }
 
-/// Appends one response. Its lifetime counts as the fetcher's busy time.
+/// Appends one response. The time from its creation to its drop counts as the fetcher's busy time.
 pub(super) struct Appender<'a> {
     fetcher: &'a Fetcher,
     started: Instant,
@@ -42,8 +42,8 @@ impl<'a> Appender<'a> {
         Appender { fetcher, started: Instant::now(), held: BTreeMap::new() }
     }
 
-    /// Passes one partition's data to its replica. Returns the partition's next step, or `None` if it is held
-    /// and the step comes from [`Appender::append_held`].
+    /// Passes one partition's data to its replica. Returns the partition's next step, or `None` if its
+    /// batches are held. The step then comes from [`Appender::append_held`].
     pub(super) fn append(
         &mut self,
         partition: TopicPartition,
@@ -60,7 +60,7 @@ impl<'a> Appender<'a> {
         );
 
         let Some(hosted) = context.replicas.get(partition) else {
-            // The command that removes it from this fetcher is on its way.
+            // The replica is gone, and the command that removes it from this fetcher is on its way.
             return Ok(Some(Next::Stop));
         };
 
@@ -154,7 +154,6 @@ impl<'a> Appender<'a> {
         }
 
         let now = context.clock.now();
-
         let (next, effects) = context
             .replicas
             .input(&hosted, |replica, out| replica.leader_bounds(now, generation, bounds, out));

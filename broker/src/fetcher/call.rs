@@ -49,9 +49,10 @@ pub(super) struct FetchCall {
 }
 
 impl FetchCall {
-    /// The settings of a connection on which `in_flight` responses of `response_bytes` arrive in one round trip.
+    /// Returns HTTP/2 settings whose window lets `in_flight` responses of `response_bytes` each arrive in one
+    /// round trip.
     pub(super) fn settings(in_flight: usize, response_bytes: usize) -> h2::client::Builder {
-        // A response exceeds a small limit if its first batch does (KIP-74).
+        // Allow for more than a small limit, because a response always includes its first batch (KIP-74).
         let response_bytes = response_bytes.max(MIN_WINDOW as usize / 2);
         let window = window_for(response_bytes.saturating_mul(in_flight));
 
@@ -111,12 +112,12 @@ impl FetchCall {
         let _ended = self.requests.send_data(encode_request(request), false);
     }
 
-    /// The bytes of all responses so far. They grow in whole HTTP/2 frames, which can be large.
+    /// Returns the number of response bytes so far. It grows by whole HTTP/2 frames, which can be large.
     pub(super) fn response_bytes(&self) -> u64 {
         self.responses.body_bytes
     }
 
-    /// Returns the next message. It is cancel safe.
+    /// Returns the next message. This method is cancel safe.
     pub(super) async fn message(&mut self) -> Result<FetchResponse, CallError> {
         if let Some(message) = poll_fn(|context| self.responses.poll_message(context)).await? {
             return Ok(message);

@@ -27,11 +27,11 @@ use crate::faulty_link::FaultyLink;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection without traffic for this long is dead: a paused process leaves TCP open.
+/// A connection is dropped after this long without traffic, because a paused peer leaves TCP open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request is lost if its response makes no progress for this long after the fetch wait.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes within [`STALL_TIMEOUT`] that count as progress of a response. Pings amount to far less.
+/// A response is making progress if this many bytes arrive within [`STALL_TIMEOUT`]. Pings are far smaller.
 const MIN_PROGRESS: u64 = 16 << 10;
 
 /// Why a stream ended.
@@ -59,7 +59,7 @@ impl From<Blocked> for StreamEnd {
     }
 }
 
-/// What the fetch loop waits for.
+/// An event that wakes the fetch loop.
 pub(super) enum Event {
     Response(FetchResponse),
     /// The result of [`LeaderConnection::request_bounds`].
@@ -88,7 +88,7 @@ impl Progress {
         Progress { at: Instant::now(), received: received.get(), response_bytes: call.response_bytes() }
     }
 
-    /// Whether a frame of a response has arrived since `earlier`, or a good part of a large one.
+    /// Whether a response frame, or at least `MIN_PROGRESS` bytes of a large frame, arrived since `earlier`.
     fn is_beyond(&self, earlier: &Progress) -> bool {
         self.response_bytes > earlier.response_bytes || self.received - earlier.received >= MIN_PROGRESS
     }
@@ -237,8 +237,8 @@ impl LeaderConnection {
     ) -> Result<Event, StreamEnd> {
         let wake = wake.map_or(self.stall_deadline(fetcher), |at| fetcher.context.clock.instant(at));
         if fetcher.context.settings.replica_fetch_outstanding > 1 {
-            // The task that writes the requests shares this thread. An acknowledgement must not wait until
-            // all responses that have arrived are appended.
+            // Let the task that writes the requests run, since it shares this thread. A request acknowledges
+            // appended records, so it must not wait until all received responses have been appended.
             tokio::task::yield_now().await;
         }
 
@@ -291,7 +291,7 @@ fn introduce(fetcher: &Fetcher) -> Result<Hello, StreamEnd> {
 
 /// Yields an event whenever the inbox or the injected faults change.
 ///
-/// One wait lasts across many responses, which saves registering it for each of them.
+/// The stream keeps its wait pending across responses, so the wait is not registered again for each one.
 fn changes(fetcher: &Fetcher) -> BoxStream<'static, Event> {
     let sources = (Arc::clone(&fetcher.inbox), Arc::clone(&fetcher.context.faults));
     let next = |(inbox, faults): (Arc<Inbox>, Arc<Faults>)| async move {
@@ -305,7 +305,7 @@ fn changes(fetcher: &Fetcher) -> BoxStream<'static, Event> {
 }
 
 impl FetcherContext {
-    /// Another broker at its inter-broker address.
+    /// Describes how to connect to another broker at its inter-broker address.
     pub(crate) fn target(&self, broker: BrokerId, address: &str) -> Target {
         Target::new(Node::Broker(broker), address, &self.cluster, &self.transport, CONNECT_TIMEOUT)
     }
@@ -328,7 +328,7 @@ pub(crate) async fn connect(target: &Target) -> Result<Channel, String> {
     Ok(reached.connection)
 }
 
-/// Requests the leader's log bounds. That is rare, so it connects on first use.
+/// Requests the leader's log start and end offsets. Such requests are rare, so it connects on first use.
 struct OffsetsClient {
     target: Target,
     hello: Hello,

@@ -25,7 +25,7 @@ use crate::settings::Spread;
 
 /// Pause before another attempt to start a thread.
 const START_BACKOFF: Duration = Duration::from_millis(500);
-/// The most partitions that can be isolated, which means having a thread of their own for a slow disk.
+/// The maximum number of *isolated* partitions, which have a thread of their own because their disk is slow.
 const MAX_ISOLATED: usize = 8;
 /// How long a partition stays isolated after its last stall.
 const ISOLATION: Duration = Duration::from_secs(30);
@@ -99,7 +99,8 @@ pub(crate) struct ReplicaFetcherManager {
     context: Arc<FetcherContext>,
     spread: Spread,
     threads: Mutex<Threads>,
-    /// Held from reading a partition's leader until it is assigned, so that an older leader never wins.
+    /// Held from reading a partition's leader until the partition is assigned, so that an assignment for an
+    /// older leader cannot overwrite a newer one.
     routing: Mutex<()>,
     /// Wakes `retry_unassigned`.
     start_failed: Notify,
@@ -162,13 +163,14 @@ impl ReplicaFetcherManager {
 
             for at in updates.take() {
                 self.route(at);
-                // This thread also sends the heartbeats.
+                // Yield, because this task runs on the controller link thread, which also sends the
+                // heartbeats.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Routes partitions again whose thread could not start for lack of threads or file descriptors.
+    /// Retries the partitions whose fetcher could not start for lack of threads or file descriptors.
     pub(crate) async fn retry_unassigned(self: Arc<Self>) {
         loop {
             self.start_failed.notified().await;
@@ -324,7 +326,7 @@ impl ReplicaFetcherManager {
         }
     }
 
-    /// Returns the partitions whose disk has recovered to the shared threads.
+    /// Moves an isolated partition back to the shared threads once it has had no stall for `ISOLATION`.
     pub(crate) fn end_isolations(&self) {
         let mut threads = self.threads.lock();
         let recovered: Vec<_> = threads
@@ -400,7 +402,7 @@ impl Threads {
         Some(*key)
     }
 
-    /// The index for a partition's own thread: the one that it has, or a free one. `None` if all are taken.
+    /// Returns the index of the partition's isolated thread, or else a free index. `None` if all are taken.
     fn isolation_index(&self, at: TopicPartition) -> Option<usize> {
         if let Some(isolation) = self.isolated.get(&at) {
             return Some(isolation.index);
@@ -420,7 +422,7 @@ impl Threads {
         );
     }
 
-    /// Removes a partition from its thread, and stops the thread if it was the last.
+    /// Removes a partition from its thread, and stops the thread if it has no partitions left.
     fn unassign(&mut self, at: TopicPartition, owner: Key) {
         let previous = self.assigned.remove(&at);
         debug_assert_eq!(previous, Some(owner), "only its owner gives up a partition: {at:?}");

@@ -68,7 +68,7 @@ impl FetchSession {
         }
     }
 
-    /// Returns the next request, if one may be sent. Requests go on while all partitions wait for the
+    /// Returns the next request, if one may be sent. Requests continue even while all partitions wait for the
     /// throttle.
     pub(super) fn next_request(&mut self, now: Mono) -> Option<SessionRequest> {
         let has_throttled = self.throttled.next_wake().is_some();
@@ -76,7 +76,7 @@ impl FetchSession {
         self.session.next_request(now)
     }
 
-    /// When a backoff ends or the throttle must be checked.
+    /// Returns the next time at which a backoff ends or the throttle must be checked.
     pub(super) fn next_wake(&self, now: Mono) -> Option<Mono> {
         self.session.next_wake(now).into_iter().chain(self.throttled.next_wake()).min()
     }
@@ -91,7 +91,7 @@ impl FetchSession {
         self.session.handle_response();
     }
 
-    /// Charges the throttle for received data. Returns whether it belongs to the partition's current fetch.
+    /// Charges the throttle for received data. Returns whether the data is of the current generation.
     pub(super) fn receive(&mut self, partition: TopicPartition, data: &PartitionData) -> bool {
         self.throttled.record(partition, data.batches.iter().map(bytes::Bytes::len).sum());
 
