@@ -2,8 +2,8 @@
 //!
 //! A rule selects requests and names a fault, such as a disconnect or a lost response. It *hits* a request
 //! when it is applied to it. Rules come from a cluster that is embedded in a test, or from a *lab*, a running
-//! `minikafka lab` process. A lab sends its complete list of rules periodically, and the rules expire if it
-//! stops.
+//! `minikafka lab` process. A lab sends its complete list of rules periodically. Each has an expiry time, so
+//! it ends even if the lab has stopped.
 //!
 //! To limit a rule's hits across all brokers, a lab gives each broker a *quota*. When that is used up, a
 //! matching request waits briefly for the lab to raise it.
@@ -27,9 +27,9 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a request waits for the lab to raise a quota. After that it passes unharmed.
+/// How long a request waits for the lab to raise a quota. After that, the rule does not hit it.
 const QUOTA_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long requests are logged after the lab last asked for them.
+/// How long requests are logged after the lab last asked for them, and how long an expired rule is kept.
 const LOG_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many requests the log holds. The oldest is dropped first.
 const MAX_LOGGED: usize = 4096;
@@ -120,7 +120,8 @@ pub(crate) struct Hit {
 }
 
 impl Hit {
-    /// Waits until the rule ends, or at most for `limit`. Returns whether the request may go on.
+    /// Waits until the rule ends, or at most for `limit`. Returns true if the request may continue, and false
+    /// if its connection must be closed.
     pub(crate) async fn wait(&mut self, limit: Option<Duration>) -> bool {
         let deadline = self.until.min(Instant::now() + limit.unwrap_or(NO_EXPIRY).min(NO_EXPIRY));
         if self.is_over_limit {
@@ -270,7 +271,8 @@ impl RequestFaults {
         self.active.load(Ordering::Acquire)
     }
 
-    /// Returns the rule that hits a request, and counts the hit. `matches` checks the other selectors.
+    /// Returns the rule that hits a request, and counts the hit. `matches` checks a rule's selectors other
+    /// than the broker and the API.
     pub(crate) async fn decide(
         &self,
         broker: i32,
@@ -295,7 +297,8 @@ impl RequestFaults {
         None
     }
 
-    /// Takes one hit from a rule's quota, waiting for the lab if that may raise it.
+    /// Takes one hit from a rule's quota. If the quota is used up but may grow, waits until `deadline` for
+    /// the lab to raise it.
     async fn claim(&self, rule: &Arc<Rule>, deadline: Instant) -> Option<Hit> {
         let mut waiting = None;
         loop {
@@ -321,7 +324,7 @@ impl RequestFaults {
         }
     }
 
-    /// The ids that the log looks for in records.
+    /// Returns the record ids that the request log looks for, if the lab has named any.
     pub(crate) fn logged_ids(&self) -> Option<RecordIds> {
         self.table.lock().log.as_ref()?.ids
     }

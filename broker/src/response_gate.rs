@@ -7,7 +7,8 @@
 //! - The controller has evidence that this cluster was created by mistake in place of an older one, and has
 //!   *suspended* the service to clients.
 //!
-//! The check comes just before the socket, so that it also covers waiting writes, offset commits and transactions.
+//! The gate is checked just before a response is written to the socket, so it also covers waiting writes,
+//! offset commits and transactions.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -15,17 +16,17 @@ use minikafka_model::Mono;
 use minikafka_node::Clock;
 use tokio::sync::{Notify, watch};
 
-/// Responses are sent only while the gate is open: before its deadline, and unless it is suspended or closed
-/// for good.
+/// Responses are sent only while the gate is open. It is open until its deadline, unless the service is
+/// suspended or the gate is closed for good.
 #[derive(Debug)]
 pub(crate) struct ResponseGate {
     clock: Clock,
-    /// The [`Mono`] time at which the gate closes, unless the lifecycle moves it.
+    /// The [`Mono`] time at which the gate closes, unless the broker lifecycle extends it.
     open_until: AtomicU64,
     is_closed_for_good: AtomicBool,
     /// Notified when the gate may have opened.
     may_have_opened: Notify,
-    /// Why the controller has this broker refuse clients. The listeners then close their connections.
+    /// The controller's reason for the suspension, if any. The listeners then close their connections.
     suspension: watch::Sender<Option<String>>,
     /// Whether `suspension` has a reason. It can be read without a lock.
     is_suspended: AtomicBool,

@@ -37,11 +37,13 @@ pub fn run(config: Arc<Resolved>) -> Result<(), RunError> {
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(RunError::Signals)?;
     let shutdown = Shutdown::new();
     let broker = Broker::start(settings)?;
+
     let failed = runtime.block_on(async {
         tokio::spawn(shutdown.clone().watch_signals());
         serve(&broker, id.0, &shutdown).await
     });
     broker.stop();
+
     match failed {
         None => Ok(()),
         Some(why) => Err(RunError::Failed(why)),

@@ -1,4 +1,4 @@
-//! Runs every connection, every replication stream, and the other tasks that use the disk or wait for a replica's lock.
+//! Runs connections, replication streams and other tasks that use the disk or wait for a replica's lock.
 //!
 //! These tasks normally run on a network thread, because handing a write to another thread costs ten times as
 //! much as the write itself. If a network thread blocks, the executor replaces it, but only after a moment in
@@ -26,7 +26,7 @@ const MAX_THREADS: u32 = 256;
 const MAX_KEPT_THREADS: usize = 32;
 /// A busy task gives up its pool thread if it is not woken within this time.
 const MAX_IDLE: Duration = Duration::from_millis(10);
-/// It also gives the thread up after this long in all, because it cannot be cancelled while it has one.
+/// The longest that a busy task keeps a pool thread, because it cannot be cancelled while it is on one.
 const MAX_STAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -55,8 +55,8 @@ impl Scheduler {
         self.isolate_while(task, || false)
     }
 
-    /// Like [`Scheduler::isolate`], and also uses the blocking pool while `is_busy` returns true. It is called
-    /// before each poll.
+    /// Like [`Scheduler::isolate`], but also uses the blocking pool while `is_busy` returns true. `is_busy`
+    /// is called before each poll.
     pub(crate) fn isolate_while<F, B>(
         self: &Arc<Self>,
         task: F,
@@ -123,8 +123,8 @@ impl Scheduler {
         }
     }
 
-    /// Waits for the polls on the blocking pool and allows no more. They need the runtime's timers, so call
-    /// this before the runtime shuts down.
+    /// Waits for the running polls on the blocking pool and allows no new ones. The polls need the runtime's
+    /// timers, so call this before the runtime shuts down.
     pub(crate) async fn drain(&self) {
         let _all = self.pool_threads.acquire_many(MAX_THREADS).await;
         self.pool_threads.close();
@@ -135,7 +135,7 @@ impl Scheduler {
 #[derive(Default)]
 struct PoolWaker {
     state: Mutex<PoolWakerState>,
-    /// Wakes the pool thread, while that waits for the task.
+    /// Wakes the pool thread while it waits for the task.
     thread: Condvar,
     /// Wakes the task on the executor, after it has left the pool thread.
     executor: Notify,

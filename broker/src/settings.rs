@@ -42,10 +42,10 @@ pub struct ControllerAddress {
     pub address: String,
 }
 
-/// How the partitions of one source are spread over its fetcher threads (`minikafka.replica.fetcher.spread`).
+/// How a source broker's partitions are spread over its fetcher threads (`minikafka.replica.fetcher.spread`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Spread {
-    /// Each new partition goes to the thread with the fewest.
+    /// Each new partition goes to the thread with the fewest partitions.
     Even,
     /// Kafka's hash of topic and partition, which can leave threads empty.
     Kafka,
@@ -77,7 +77,7 @@ pub struct BrokerSettings {
     pub fault_table: Arc<Faults>,
     /// The topics of `minikafka.create.topics` that could not be created as listed.
     pub refused_initial_topics: Arc<parking_lot::Mutex<Vec<String>>>,
-    /// The rules for client requests. Embedded brokers share one table.
+    /// The fault injection rules for client requests. Embedded brokers share one table.
     pub request_faults: Arc<RequestFaults>,
     /// `minikafka.http.listen`. `None` disables HTTP.
     pub http: Option<String>,
@@ -158,7 +158,7 @@ impl BrokerSettings {
     /// Reads the settings from a node's configuration.
     ///
     /// # Errors
-    /// Names the key that is missing or not valid for a broker.
+    /// Returns an error that names the key if one is missing or not valid for a broker.
     pub fn from_config(config: Arc<Resolved>) -> Result<BrokerSettings, SettingsError> {
         let id = config.node_id().ok_or_else(|| SettingsError("node.id is missing".to_owned()))?;
         let log_dirs = config.log_dirs();
@@ -199,7 +199,7 @@ impl BrokerSettings {
                 _ => Spread::Even,
             },
             replica_fetch_wait: config.get(keys::REPLICA_FETCH_WAIT_MAX_MS),
-            // A limit of 0 still returns one batch (KIP-74), but a leader reads nothing for a request of 0.
+            // A configured 0 must still fetch one batch (KIP-74). A leader reads nothing for 0, so use 1.
             replica_fetch_response_max_bytes: config.get(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES).max(1),
             replica_fetch_max_bytes: config.get(keys::REPLICA_FETCH_MAX_BYTES).max(1),
             replica_fetch_outstanding: fetches_in_flight(&config),
@@ -226,7 +226,7 @@ impl BrokerSettings {
     }
 }
 
-/// Reads `minikafka.replica.fetch.max.in.flight` if it is set, and otherwise its `max.outstanding` spelling.
+/// Reads `minikafka.replica.fetch.max.in.flight` if it is set, or else the deprecated `max.outstanding` key.
 fn fetches_in_flight(config: &Resolved) -> usize {
     let key = keys::MINIKAFKA_REPLICA_FETCH_MAX_IN_FLIGHT;
     config.get(if config.is_given(key.name()) { key } else { keys::MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING })
@@ -252,8 +252,7 @@ fn flush_interval(config: &Resolved) -> Duration {
     if config.is_given(key.name()) { config.get(key).min(UNLIMITED) } else { Duration::from_secs(1) }
 }
 
-/// The delay before the first retention check. The default is capped at the check interval. An explicit value
-/// is not.
+/// The delay before the first retention check. Only the default is capped at the check interval.
 fn first_retention_check(config: &Resolved) -> Duration {
     let key = keys::LOG_INITIAL_TASK_DELAY_MS;
     let limit = if config.is_given(key.name()) {
@@ -279,6 +278,7 @@ fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> 
         let is_configured = config.text(keys::ADVERTISED_LISTENERS.name()).is_some();
         is_configured.then(|| (found.host.clone(), found.port))
     };
+
     let bound: Vec<ListenerSettings> = config
         .listeners()
         .map_err(SettingsError)?
@@ -290,6 +290,7 @@ fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> 
             name: listener.name,
         })
         .collect();
+
     let inter_broker = config.inter_broker_listener();
     if bound.iter().all(|it| it.name != inter_broker) {
         return Err(SettingsError(format!(

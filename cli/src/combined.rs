@@ -160,7 +160,8 @@ impl Node {
         }
     }
 
-    /// Stops the broker first, because the controller must process the resulting changes.
+    /// Stops the broker first, because the controller must process the resulting changes. If the controller
+    /// leads the quorum, it then hands over leadership before it stops.
     fn stop(self) {
         self.broker.stop();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -43,12 +43,12 @@ impl LogOffsets {
 /// What a read of one partition would find.
 #[derive(Debug)]
 pub(crate) enum Inspection {
-    /// No records, until the watcher reports a change.
+    /// There are no records to read until the watcher reports a change.
     Idle(LogOffsets),
     /// There are records to read. `recent_size` is their size if they are near the log end and so very likely
     /// in memory. See [`ReadPlan::recent_size`].
     Readable { recent_size: Option<usize> },
-    /// No further read is needed, because this is the result: an error, or the state of a background read.
+    /// The result is known already: an error, a divergence, or what a background read has found so far.
     Read(ReadResult),
 }
 
@@ -77,7 +77,8 @@ impl ReplicaManager {
         };
 
         if let Some(bounds) = locked.replica.bounds() {
-            // This also serves `read_committed`: the last stable offset moves only with the high watermark.
+            // Watching the high watermark suffices for `read_committed` too, because the last stable offset
+            // moves only with it.
             watcher.park_locked(&hosted, &mut locked, bounds.high_watermark);
         }
 
@@ -233,13 +234,15 @@ fn shrink_buffer(records: Bytes) -> Bytes {
 
 /// Locks the replica for a read. Returns `None` if the partition must be read in the background.
 ///
-/// Only a fetch without other partitions may wait for a slow disk, because it delays nothing else.
+/// Only a fetch without other partitions may wait for a slow disk, because it delays nothing else. Even that
+/// fetch does not wait if too many threads wait for the lock already (`is_crowded`), or if the partition's
+/// reads are slow and a slow disk operation is in progress.
 fn lock_for_read<'a>(hosted: &'a Partition, request: &ReadRequest) -> Option<ReplicaGuard<'a>> {
     let is_busy = hosted.is_crowded() || (hosted.slow_time(IoKind::Read).is_some() && hosted.is_stalled());
     if request.is_alone && !is_busy { Some(hosted.lock()) } else { lock_if_quick(hosted) }
 }
 
-/// Lets the replica check the fetch and decide what to read, and releases its lock.
+/// Asks the replica to validate the fetch and plan the read, and then releases the replica's lock.
 fn plan_read(locked: ReplicaGuard<'_>, request: &ReadRequest) -> PlannedRead {
     let result = locked.replica.consumer_fetch_with(&request.params, request.isolation);
     let last_stable = locked.replica.last_stable_offset().unwrap_or(Offset::ZERO);

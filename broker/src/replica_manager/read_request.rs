@@ -14,7 +14,7 @@ pub(crate) struct ReadRequest {
     pub(crate) at: TopicPartition,
     pub(crate) params: ConsumerFetch,
     pub(crate) isolation: Isolation,
-    /// Whether the fetch has no other partition, so that it can wait for a slow disk.
+    /// Whether this is the only partition of the fetch. Only such a read may wait for a slow disk.
     pub(crate) is_alone: bool,
 }
 

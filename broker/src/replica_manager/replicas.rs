@@ -52,7 +52,7 @@ pub(crate) struct ReplicaManager {
     pub(super) suspending: Mutex<()>,
     /// The controller's request to probe the disk, from the last heartbeat response.
     pub(crate) probe_request: Mutex<Option<ControllerTime>>,
-    /// Whether the replicas lack metadata, because applying it waits for a hung disk.
+    /// Whether applying new metadata to the replicas is blocked by a hung disk.
     pub(super) is_metadata_blocked: AtomicBool,
     /// Finds the followers that delay the writes of several partitions.
     pub(super) stragglers: Mutex<StragglerTally>,
@@ -159,7 +159,7 @@ impl ReplicaManager {
         let old_log_end = core.replica.log().map(Log::end_offset);
         let result = input(&mut core.replica, &mut effects);
 
-        // These must see the replica's inputs in order, so they run under its lock.
+        // The next steps must see the replica's inputs in order, so they run under its lock.
         if !core.is_stand_in {
             hosted.write_audit.check_input(hosted.at, core.replica.is_leader(), &effects);
         }

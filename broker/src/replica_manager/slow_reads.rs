@@ -1,4 +1,5 @@
-//! The background reads that are running, or whose result waits for its consumer.
+//! Tracks the background reads of partitions with a slow disk (see `background_read.rs`). A finished read
+//! stays listed, so that the consumer's next fetch can collect its result.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -27,7 +28,7 @@ impl SlowReads {
     }
 
     /// Returns the result of a finished read for this request. If there is no such read, finished or running,
-    /// and the limits allow another, it adds one and passes it to `start`.
+    /// and the limits allow another, adds a new read and passes it to `start`.
     pub(super) fn find_or_start(
         &self,
         request: &ReadRequest,
@@ -73,7 +74,7 @@ impl SlowReads {
 #[derive(Debug)]
 pub(super) struct SlowRead {
     pub(super) request: ReadRequest,
-    /// The leader when the read started. Under another one, the log may have other records.
+    /// The leader when the read started. After a leader change, the log may have different records.
     leader: Option<(BrokerId, LeaderEpoch)>,
     /// Set when the read finishes.
     pub(super) result: OnceLock<ReadResult>,

@@ -1,8 +1,8 @@
 //! Keeps a partition that waits for its disk from delaying the tasks that it shares with others.
 //!
 //! A partition is *stalled* while a disk operation is slow, and work for it is then queued. If the operation
-//! hangs and the controller replaces the replica, it is *suspended*: requests go to a *stand-in*, a replica
-//! without a log that refuses them.
+//! hangs and the controller replaces the replica, the partition is *suspended*: requests go to a *stand-in*,
+//! a replica without a log that refuses them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -144,8 +144,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns a replica to service if its operations have returned and it has its current role. Returns
-    /// false if it stays suspended.
+    /// Resumes a suspended replica if its hung operations have finished and its role is up to date. Returns
+    /// false if the replica stays suspended.
     fn try_resume(&self, at: TopicPartition) -> bool {
         let Some(hosted) = self.get(at).filter(|hosted| hosted.is_suspended()) else { return true };
 
@@ -160,7 +160,7 @@ impl ReplicaManager {
         resumed
     }
 
-    /// Whether the replicas lack metadata, because applying it waits for a hung disk.
+    /// Whether applying new metadata to the replicas is blocked by a hung disk.
     pub(crate) fn is_metadata_blocked(&self) -> bool {
         self.is_metadata_blocked.load(Ordering::Acquire)
     }

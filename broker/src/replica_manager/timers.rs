@@ -15,7 +15,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Moves a replica's deadline from `old` to `new`, and wakes the timer task if that is the earliest.
+    /// Moves a replica's deadline from `old` to `new`, and wakes the timer task if `new` is the earliest.
     pub(crate) fn arm(&self, partition: TopicPartition, old: Option<Mono>, new: Option<Mono>) {
         let mut due = self.due.lock();
         let earliest = due.first().map(|(deadline, _)| *deadline);

@@ -1,4 +1,4 @@
-//! Wakes a delayed request when one of its partitions changes, and says which.
+//! Wakes a delayed request when one of its partitions changes, and reports which partitions have changed.
 //!
 //! To *park* a request in a replica is to register it there for one wake-up, which comes when the high
 //! watermark advances or the replica's role changes. Parking takes the replica's lock, so it could block on a
@@ -26,9 +26,9 @@ pub(crate) struct PartitionWatcher {
     replicas: Arc<ReplicaManager>,
     ticket: Ticket,
     wakes: Arc<FetchWakes>,
-    /// Every replica in which it may be parked.
+    /// Every replica in which this watcher may be parked.
     parked: HashMap<TopicPartition, Arc<Partition>>,
-    /// The partitions that cannot wake it, and so count as changed after each interval.
+    /// The partitions that cannot wake this watcher, and so count as changed after each poll interval.
     polled: HashSet<TopicPartition>,
 }
 
@@ -46,7 +46,7 @@ impl ReplicaManager {
     }
 }
 
-/// Returns `None` if the lock or a read would wait for a slow disk.
+/// Locks the replica, or returns `None` if the lock or a read would wait for a slow disk.
 pub(super) fn lock_if_quick(hosted: &Partition) -> Option<ReplicaGuard<'_>> {
     let locked = hosted.try_lock()?;
     // The stand-in for a hung replica has no log, and refuses a read at once.
@@ -101,7 +101,7 @@ impl PartitionWatcher {
         is_slow
     }
 
-    /// Waits until a partition may have changed. The others stay watched.
+    /// Waits until a partition may have changed. The unchanged partitions stay watched.
     pub(crate) async fn woken(&self) {
         if self.polled.is_empty() {
             self.wakes.notify.notified().await;
@@ -110,7 +110,7 @@ impl PartitionWatcher {
         }
     }
 
-    /// The partitions that have changed since they were parked. They are no longer watched.
+    /// Returns the changed and the polled partitions. They are not watched until they are parked again.
     pub(crate) fn take_changed(&mut self) -> HashSet<TopicPartition> {
         let mut changed = std::mem::take(&mut self.polled);
         changed.extend(self.wakes.changed.lock().drain());
@@ -123,7 +123,7 @@ impl PartitionWatcher {
         self.polled.clear();
     }
 
-    /// Sets whether the metrics count it as a delayed request.
+    /// Sets whether the metrics count this watcher as a delayed request.
     pub(crate) fn set_waiting(&self, is_waiting: bool) {
         self.wakes.is_between_requests.store(!is_waiting, Ordering::Relaxed);
     }

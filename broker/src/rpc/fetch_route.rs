@@ -1,5 +1,5 @@
-//! The route of the `Fetch` call. It replaces the generated one, which would copy every record and pass each
-//! message through another task.
+//! Serves the gRPC `Fetch` call directly on h2. This bypasses tonic's generated service, which would copy
+//! every record and pass each message through another task.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub(super) async fn fetch(
     service.leader.replicas.scheduler.isolate(stream.serve(first, requests)).await
 }
 
-/// Reads the first request, and checks the follower that it introduces.
+/// Reads the first request, and checks the follower that its `Hello` identifies.
 async fn accept(
     service: &ReplicaService,
     requests: &mut MessageReader,

@@ -24,9 +24,9 @@ use crate::replica_manager::ReplicaManager;
 
 /// How long a response waits for the read of one partition.
 const READ_WAIT: Duration = Duration::from_millis(100);
-/// With this many reads postponed, the disk is slow as a whole, and the stream waits for it.
+/// With this many reads postponed, the whole disk counts as slow, and the stream waits for each read.
 const MAX_POSTPONED: usize = 16;
-/// The most that is read at once, unless a single batch is larger.
+/// The most bytes that are read at once, unless a single batch is larger.
 const PIECE_BYTES: usize = 4 << 20;
 
 /// What all follower streams on this broker share.
@@ -69,8 +69,8 @@ pub(super) struct Rest {
 pub(super) struct Turn {
     pub(super) at: TopicPartition,
     pub(super) fetch: FollowerFetch,
-    /// The follower's generation of this partition. It begins a new one after a truncation, an error or an
-    /// epoch change, and the response names the one that it belongs to.
+    /// The follower starts a new generation of a partition after a truncation, an error or an epoch change.
+    /// The response repeats the generation, so that the follower can drop outdated responses.
     pub(super) generation: u64,
 }
 
@@ -174,8 +174,8 @@ impl PartitionReader {
         outcome.ok()
     }
 
-    /// Continues a large read. Returns `None` if the disk is slow or fails. The response then goes out with the
-    /// earlier pieces, and the partition's next turn starts here.
+    /// Continues a large read. Returns `None` if the disk is slow or fails. The response then goes out with
+    /// the earlier pieces, and the partition's next turn starts after them.
     pub(super) async fn read_next_piece(&self, Rest { turn, plan, bounds }: Rest) -> Option<Outcome> {
         let hosted = self.context.replicas.get(turn.at)?;
         if hosted.slow_time(IoKind::Read).is_some() {
@@ -187,8 +187,8 @@ impl PartitionReader {
         matches!(outcome.served, Served::Records { .. }).then_some(outcome)
     }
 
-    /// Runs `planned` on the blocking pool, and then wakes the stream. Without a plan, that thread first
-    /// waits for the replica's lock and makes one.
+    /// Runs `planned` on the blocking pool, and then wakes the stream. If `planned` is `None`, the pool
+    /// thread first waits for the replica's lock and plans the read.
     fn read_in_background(
         &self,
         hosted: Arc<Partition>,

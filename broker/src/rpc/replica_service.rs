@@ -1,4 +1,4 @@
-//! The `Replica` gRPC service. It checks its callers. `fetch_route.rs` serves its `Fetch` method.
+//! The `Replica` gRPC service, and the check of calling brokers. `fetch_route.rs` serves the `Fetch` method.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::error_code::HasErrorCode;
 use crate::event::NodeEvent;
 use crate::metadata_cache::MetadataCache;
 
-/// Serves followers.
+/// Serves the calls of followers. The `Transactions` service reaches the coordinators through it too.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaService {
     pub(crate) metadata: Arc<MetadataCache>,
@@ -81,7 +81,7 @@ impl Replica for ReplicaService {
     }
 
     /// Tells a follower whose fetch offset is out of range where the leader's log starts and ends. Only a
-    /// missing or refused caller fails the call. An error of the partition is a code in the response.
+    /// missing or refused caller fails the call. A partition error is returned as a code in the response.
     async fn list_offsets(
         &self,
         request: Request<ReplicaOffsetsRequest>,

@@ -1,4 +1,4 @@
-//! The sending half of a call, with HTTP/2 flow control.
+//! Sends the response body of a gRPC call, subject to HTTP/2 flow control.
 
 use std::future::poll_fn;
 

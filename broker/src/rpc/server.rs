@@ -80,7 +80,7 @@ async fn serve_connection(stream: Stream, replica: ReplicaService, routes: Route
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(FRAME)
         .max_header_list_size(HEADER_LIMIT)
-        // A stream takes acknowledgements again as soon as its response is queued.
+        // Once its response fits in this buffer, a fetch stream can read acknowledgements again.
         .max_send_buffer_size(SEND_BUFFER)
         .handshake(stream);
     let mut connection =

@@ -3,8 +3,9 @@
 //! [`LeaderSession`] decides which partition to read next and when a response is due. Each visit to a
 //! partition is called a *turn*. This module performs the reads and sends the messages.
 //!
-//! A large response leaves in parts, so the follower appends one partition while the leader reads the next. A send waits
-//! while the connection's buffer is full. That bounds a stream's memory, whatever its follower asks for.
+//! A large response is sent in parts, so the follower appends one partition while the leader reads the next.
+//! A send waits while the connection's buffer is full. That bounds a stream's memory, however many bytes its
+//! follower requests.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -65,9 +66,9 @@ struct PartialResponse {
     unsent_bytes: usize,
     /// What is left of the last read, if that was a large one.
     rest: Option<Rest>,
-    /// The number of partitions with records in it, sent or not.
+    /// The number of partitions with records in this response, sent or not.
     partitions_with_records: usize,
-    /// Whether it has any records, offset updates or errors.
+    /// Whether the response has any records, offset updates or errors.
     has_results: bool,
 }
 
@@ -321,7 +322,7 @@ impl FollowerStream {
         if self.session.may_read_more() { self.send_unsent(response).await } else { Ok(()) }
     }
 
-    /// Sends a part of a response that is not its last.
+    /// Sends what has been read so far as a non-final part of the response.
     async fn send_unsent(&mut self, response: &mut PartialResponse) -> Result<(), StreamEnd> {
         let sequence = self.session.current_sequence().expect("a response is built for a request");
         let partitions = response.take_unsent();

@@ -16,7 +16,7 @@ use super::partition_reader::{LeaderContext, Outcome, PartitionReader, Rest, Tur
 use crate::partition::Partition;
 use crate::replica_manager::THROTTLE_INTERVAL;
 
-/// A [`PartitionReader`] that charges the throttles, and delays the partitions for which they are used up.
+/// A [`PartitionReader`] that charges the throttles, and delays partitions whose throttle is used up.
 pub(super) struct ThrottledReader {
     context: Arc<LeaderContext>,
     reader: PartitionReader,
@@ -107,7 +107,7 @@ impl ThrottledReader {
         Some(outcome)
     }
 
-    /// Continues a large read, whose limit [`ThrottledReader::read`] has set, and charges the leader throttle for it.
+    /// Continues a large read and charges the leader throttle. [`ThrottledReader::read`] has set the limit.
     pub(super) async fn read_next_piece(&self, rest: Rest) -> Option<Outcome> {
         let turn = rest.turn;
         let piece = self.reader.read_next_piece(rest).await?;
@@ -128,7 +128,7 @@ impl ThrottledReader {
             return locked.replica.is_in_sync(follower);
         }
 
-        // The lock's holder waits for the disk, so the ISR in the metadata has to do.
+        // The lock's holder waits for the disk, so fall back to the ISR in the metadata.
         let image = self.context.replicas.metadata.load();
         image.partition(turn.at).is_some_and(|state| state.isr.contains(&follower))
     }

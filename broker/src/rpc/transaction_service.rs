@@ -23,15 +23,15 @@ use crate::grpc_limits::{CALLS_PER_MESSAGE, MAX_PENDING_CALLS, PEER_TIMEOUT};
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 struct Generation {
     broker_epoch: BrokerEpoch,
-    /// The caller's number for the stream. It gives a later stream a higher one.
+    /// The caller's number for the stream. A later stream has a higher number.
     stream: u64,
 }
 
 pub(super) struct TransactionService {
     replica: ReplicaService,
-    /// The generation of each calling broker's newest stream. Calls on an older stream are not served. It may
-    /// still hold a transaction marker that has been sent again on the newer one, and that late copy would
-    /// end the producer's next transaction.
+    /// The generation of each calling broker's newest stream. Calls on an older stream are not served: that
+    /// stream may still hold a transaction marker that has been resent on the newer stream, and that late
+    /// copy would end the producer's next transaction.
     newest: Mutex<BTreeMap<BrokerId, Arc<Mutex<Generation>>>>,
 }
 
@@ -79,8 +79,8 @@ impl Transactions for TransactionService {
     }
 }
 
-/// Serves a stream until it ends, is replaced by a newer one of the same broker, or carries a malformed call.
-/// The result is always `None`; the `Option` only lets `?` end the stream.
+/// Serves a stream until it ends, is replaced by a newer stream of the same broker, or carries a malformed
+/// call. The result is always `None`; the `Option` only lets `?` end the stream.
 async fn serve(
     transactions: Arc<TransactionCoordinator>,
     shares: Arc<SharePartitionManager>,

@@ -89,7 +89,7 @@ pub struct Broker {
     stop_network: Shutdown,
     /// Stops log maintenance and HTTP.
     stop_background: Shutdown,
-    /// Requested when the controlled shutdown begins. It stops nothing: HTTP and `explain` only report it.
+    /// Requested when the controlled shutdown begins. It stops no thread: HTTP and `explain` only report it.
     stopping: Shutdown,
     /// Records a panic on any thread of this broker.
     panics: PanicScope,
@@ -100,7 +100,8 @@ impl Broker {
     /// serves requests.
     ///
     /// # Errors
-    /// Fails if the log directory, a port, the ready file or a thread is unavailable.
+    /// Returns an error if the security settings are invalid, or if the log directory, a port, the ready file
+    /// or a thread is unavailable.
     pub fn start(settings: BrokerSettings) -> Result<Broker, StartError> {
         platform::raise_open_file_limit();
         let panics = PanicScope::current_or_new();
@@ -112,8 +113,9 @@ impl Broker {
             NodeSecurity::load(&settings.config).map_err(|error| SettingsError(error.to_string()))?;
         minikafka_node::warn_if_exposed(&settings.config);
         let secured = ListenerSecurity::load_all(&settings)?;
-        // The operator may let this broker take its id back from a successor. `forced_over` names such
-        // successors by log directory. `is_forced`, set by a `force-registration` file, covers any.
+        // A successor is a broker that has registered with this id from another log directory. The operator
+        // may let this broker take the id back: from the successors whose directories `forced_over` lists, or
+        // from any successor with a `force-registration` file (`is_forced`).
         let forced_over = minikafka_node::forced_over(&settings.config)?;
 
         let io = IoMonitor::with_faults(SLOW_APPEND, Arc::clone(&settings.fault_table));

@@ -36,7 +36,7 @@ pub(super) struct Components {
     pub(super) id: BrokerId,
     pub(super) settings: Arc<BrokerSettings>,
     pub(super) security: NodeSecurity,
-    /// The stores of the TLS listeners, which dynamic settings can replace.
+    /// The key and trust stores of the TLS listeners, which dynamic settings can replace.
     pub(super) stores: Arc<[Arc<ListenerTls>]>,
     pub(super) clock: Clock,
     pub(super) faults: Arc<Faults>,
@@ -69,8 +69,8 @@ impl Components {
     ) -> Components {
         let id = settings.id;
         let identity = logs.identity();
-        // The founding tells apart two clusters with the same cluster id. The broker presents the stored one
-        // to other nodes.
+        // A founding identifies one creation of a cluster, and so tells apart two clusters with the same
+        // cluster id. The broker presents the founding from its log directory to other nodes.
         security.brokers.identity().set_founding(logs.founding());
 
         let faults = Arc::clone(&settings.fault_table);
@@ -230,8 +230,8 @@ impl Components {
         )
     }
 
-    /// Passes new metadata to the replicas and the cache, and then notifies the coordinators through
-    /// `applied`.
+    /// Creates the publisher, which passes new metadata to the replicas and the cache, and then notifies the
+    /// coordinators through `applied`.
     pub(super) fn metadata_publisher(&self) -> MetadataPublisher {
         MetadataPublisher {
             stores: Arc::clone(&self.stores),
@@ -256,7 +256,7 @@ impl Components {
         DiskWatchdog::new(Arc::clone(&self.settings), Arc::clone(&self.replicas), Arc::clone(&self.fetchers))
     }
 
-    /// Answers the `explain` and trace queries, for which it reads the state of most components.
+    /// Creates the handler of the `explain` and trace queries, which reads the state of most components.
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
             registered: Arc::clone(&self.epoch),
@@ -277,8 +277,8 @@ impl Components {
     }
 
     /// The handler of the HTTP routes. The broker is reported as ready only while `unfenced` is true and
-    /// `is_creating_topics` is false. The controller link sets both, the latter until it has tried each topic
-    /// of `minikafka.create.topics`.
+    /// `is_creating_topics` is false. The controller link sets both. It keeps `is_creating_topics` true until
+    /// it has tried to create each topic of `minikafka.create.topics`.
     pub(super) fn http_handler(
         &self,
         unfenced: watch::Receiver<bool>,
@@ -311,7 +311,7 @@ impl Components {
         };
 
         BrokerHttp {
-            // The controller's reason why this broker must refuse clients, if any. It also ends readiness.
+            // While the controller has suspended the service to clients, the broker is not ready.
             suspension: self.gate.suspension(),
             settings: Arc::clone(&self.settings),
             logs: Arc::clone(&self.logs),

@@ -62,7 +62,7 @@ pub(super) fn start_network(
         tokio::spawn(fetchers.retry_unassigned());
         tokio::spawn(Arc::clone(&replicas).run_flushes());
         tokio::spawn(open);
-        // Forgets the slow appends of an injected disk fault when that fault ends.
+        // Stops reporting the delay of an injected disk fault when that fault ends.
         tokio::spawn(disk.follow_faults());
 
         // The replica timers run until `stop`. Work on the blocking pool needs the runtime's timers, so it

@@ -1,5 +1,4 @@
-//! Drives a [`PlannedStop`]: announces the shutdown to the leaders, so that their stragglers can rejoin
-//! first.
+//! Drives a [`PlannedStop`], the step that precedes a controlled shutdown.
 
 use futures::future::join_all;
 use minikafka_explain::Node;
@@ -24,7 +23,7 @@ pub(super) async fn await_stragglers(broker: &Explainer) {
             return;
         }
 
-        // The first round only asks. A second one means that some leader needs time.
+        // A second round means that the stop is being delayed, so log the reason once.
         if round == 1 {
             tracing::info!(
                 "Waiting briefly for followers that minikafka.replica.straggler.ms may have held out of an ISR"

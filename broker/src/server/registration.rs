@@ -15,9 +15,9 @@ use minikafka_storage::REPLICATION_CHECKPOINT;
 use crate::controller_link::Registration;
 use crate::settings::BrokerSettings;
 
-/// Describes this incarnation of the broker. `bound` has the address of each listener, by name. With
-/// `is_forced`, the operator lets this log directory take the broker id back from any successor, and with
-/// `forced_over` from a successor that has one of those directories.
+/// Describes this incarnation of the broker. `bound` has the address of each listener, by name. A successor
+/// is a broker that has registered with the same id from another log directory. `is_forced` lets this broker
+/// take the id back from any successor, and `forced_over` only from those with the listed directories.
 pub(super) fn registration(
     settings: &BrokerSettings,
     identity: &DirectoryIdentity,
@@ -41,7 +41,7 @@ pub(super) fn registration(
 }
 
 /// Whether the static configuration sets `cordoned.log.dirs`. An invalid value is ignored with a warning,
-/// because earlier releases started with it. A cordoned broker gets no new replicas (KIP-1066).
+/// because earlier releases accepted such a value. A cordoned broker gets no new replicas (KIP-1066).
 fn is_statically_cordoned(settings: &BrokerSettings) -> bool {
     let dirs = settings.config.get(keys::CORDONED_LOG_DIRS);
     if let Err(why) = settings.config.check_cordoned_dirs(&dirs) {

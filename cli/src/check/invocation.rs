@@ -1,7 +1,8 @@
 //! Builds the command line that a report of `minikafka check` prints for repeating one run.
 //!
-//! It is made from the check's own arguments. Reports end up in CI logs, so anything that looks like a secret
-//! is replaced by a shell variable: `--env PGPASSWORD=x` becomes `--env PGPASSWORD="${PGPASSWORD?}"`.
+//! It is made from the check's own arguments. Reports end up in CI logs, so a shell variable replaces each
+//! password in a URL, and each `--env` or `--header` value whose name suggests a secret. For example,
+//! `--env PGPASSWORD=x` becomes `--env PGPASSWORD="${PGPASSWORD?}"`.
 
 use std::path::Path;
 use std::sync::LazyLock;

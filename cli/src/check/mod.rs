@@ -70,8 +70,8 @@ fn create_with_parents(path: &Path) -> io::Result<File> {
 fn run_scenarios(options: &Options) -> Outcome<Report> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    // The baseline is a first run without faults. `--schedule` and `--explore` also count as one run each.
 
+    // The 1 is the baseline, a first run without faults. `--schedule` and `--explore` add one run each.
     let extra_runs = usize::from(options.schedule.is_some()) + usize::from(options.explore.is_some());
     let total = 1 + options.scenarios.len() + extra_runs;
     let mut done = 0;
@@ -83,6 +83,7 @@ fn run_scenarios(options: &Options) -> Outcome<Report> {
             jobs => format!("up to {jobs} runs"),
         }
     );
+
     let progress = |progress: Progress<'_>| match progress {
         Progress::Finished(run) => {
             done += 1;
@@ -184,7 +185,7 @@ fn options(args: &Check) -> Outcome<Options> {
 }
 
 /// Returns how many runs execute at once. The default is one if parallel runs would share a port, a file or a
-/// database. For a single scenario with such shared state, even `--jobs` cannot raise it.
+/// database. With such shared state and a single scenario, `--jobs` is ignored too.
 fn job_count(args: &Check, options: &Options) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // With one scenario, the default is one job, so that an application with a fixed port of its own needs no

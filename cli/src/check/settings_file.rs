@@ -43,8 +43,8 @@ pub(crate) fn with_settings(mut words: Vec<OsString>) -> Outcome<Vec<OsString>> 
         let file_words =
             to_words(argument, &value, directory).map_err(|problem| invalid(format!("{key}: {problem}")))?;
 
-        // `--schedule` conflicts with `--only` and `--explore`, so either side on the command line also
-        // overrides the other side in the file.
+        // `--schedule` conflicts with `--only` and `--explore`. So `--schedule` on the command line also
+        // overrides `only` and `explore` in the file, and vice versa.
         let is_overridden = match &*key {
             "only" | "explore" if is_given(&given, "schedule") => true,
             "schedule" if is_given(&given, "only") || is_given(&given, "explore") => true,
@@ -70,7 +70,8 @@ fn is_given(given: &ArgMatches, id: &str) -> bool {
     given.value_source(id) == Some(ValueSource::CommandLine)
 }
 
-/// The file of `--file`, or else the default file if the command line alone does not describe a check.
+/// Returns the path of `--file`. Without that flag, returns the default file if it exists and the command
+/// line lacks the application's command or its input.
 fn settings_path(given: &ArgMatches) -> Option<PathBuf> {
     let is_complete = is_given(given, COMMAND) && (is_given(given, "input") || is_given(given, "feed"));
     let default = (!is_complete && Path::new(DEFAULT_FILE).exists()).then(|| PathBuf::from(DEFAULT_FILE));

@@ -15,7 +15,7 @@ use crate::table::Table;
 
 /// How long to wait for the nodes' versions. After that, the output leaves them out.
 const VERSIONS_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many brokers are asked at once, so that a paused one causes no delay.
+/// How many brokers are asked at once, so that one paused broker does not delay the result.
 const CONCURRENT_QUERIES: usize = 3;
 
 /// Prints the cluster id, the brokers and the nodes' versions.

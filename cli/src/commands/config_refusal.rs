@@ -1,4 +1,4 @@
-//! Puts a broker's refusal of a config change in plain words, with what to do instead.
+//! Rewords a broker's refusal of a config change, and adds a hint on what to do instead.
 //!
 //! It recognises a refusal by its message. minikafka's brokers use Kafka's wording, because stock tools print
 //! it, so this also works on Apache Kafka.
@@ -59,7 +59,8 @@ fn how_to_set_at_start(key: &str, change: &ConfigChange) -> String {
     )
 }
 
-/// The values to set one after the other, each between half and twice the one before.
+/// Returns the values that lead from `current` to `wanted`, where each step at most halves or doubles the
+/// value. From 1 to 7, they are 2, 4 and 7.
 fn steps(mut current: u32, wanted: u32) -> Vec<u32> {
     let mut steps = Vec::new();
     while current != wanted {

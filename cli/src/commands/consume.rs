@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::args::{Consume, Position};
 
-/// The default of `--timeout` for a read to the end. It outlasts a failover.
+/// The default of `--timeout` for a read to the end. It is longer than a failover takes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to look for new partitions, when the whole topic is read without a stop position.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
@@ -100,6 +100,7 @@ async fn consume_without_group(args: &Consume, client: &Client, printer: &Printe
     let partitions = selected_partitions(args, client).await?;
     let starts = start_offsets(args, client, &partitions).await?;
     let ends = end_offsets(args, client, &partitions).await?;
+
     let mut builder = client.consumer();
     for (partition, start) in starts {
         builder = builder.assign(args.topic.name(), partition, start);
@@ -188,8 +189,8 @@ async fn join_group(args: &Consume, group: &str, printer: &Printer, mut interrup
     outcome.map_err(|failure| failure.about_group(group))
 }
 
-/// Asks the cluster for the cause of the errors that the member retries, and prints it. A member retries for
-/// ever, so the user would otherwise not learn why nothing arrives.
+/// Asks the cluster for the cause of the errors that the member retries, and prints it. A member retries
+/// forever, so the user would otherwise not learn why nothing arrives.
 async fn diagnose_retried_errors(args: &Consume, group: &str, mut errors: mpsc::Receiver<Error>) {
     while let Some(error) = errors.recv().await {
         let failure = Failure::from(error).about_group(group).about_read(args.topic.name(), &[]);
@@ -254,6 +255,7 @@ async fn selected_partitions(args: &Consume, client: &Client) -> Outcome<Vec<i32
         Some(ErrorCode::LeaderNotAvailable) | None => {}
         Some(code) => return Err(Failure::kafka(code, format!("topic {}: {code}", args.topic.name()))),
     }
+
     let all: Vec<i32> = topic.partitions.keys().map(|partition| partition.0).collect();
     if args.partition.is_empty() {
         return Ok(all);

@@ -16,7 +16,6 @@ use crate::args::TopicDescribe;
 /// The page size of DescribeTopicPartitions.
 const MAX_PARTITIONS_PER_RESPONSE: i32 = 2000;
 
-/// A topic with its configs.
 struct TopicWithConfigs {
     topic: TopicView,
     /// `None` if the broker does not report eligible leader replicas (KIP-966).
@@ -88,7 +87,7 @@ fn print(topics: &[TopicWithConfigs], filter: &Filter<'_>, output: Output) -> Ou
     }
 }
 
-/// Returns the topic's configs, or none if it has just been deleted.
+/// Returns the topic's configs, or an empty list if the topic has just been deleted.
 async fn configs(client: &Client, topic: &str) -> Outcome<Vec<ConfigEntry>> {
     let resource = ConfigResource::Topic(topic.to_owned());
     match client.admin().describe_configs(&resource, None).await {

@@ -49,6 +49,7 @@ async fn update_levels(args: &Features, client: &Client) -> Outcome {
         .iter()
         .map(|(name, level)| FeatureUpdate { name: name.clone(), level: *level, change })
         .collect();
+
     let deadline =
         Instant::now() + args.connection.timeout.map_or(REPORT_TIMEOUT, |it| it.min(REPORT_TIMEOUT));
     while let Err(error) = client.admin().update_features(&updates, args.validate_only).await {

@@ -43,7 +43,7 @@ struct Description {
     coordinator: i32,
     assignor: String,
     epoch: Option<i32>,
-    /// The sum over the partitions with a commit. It is unknown if one of them is unavailable.
+    /// The total lag of the partitions with a commit. `None` if there are none, or if any lag is unknown.
     lag: Option<i64>,
     members: Vec<Member>,
     partitions: Vec<Progress>,
@@ -86,7 +86,7 @@ struct Move {
     offset: i64,
 }
 
-/// The output of `group delete`. If there are `topics`, the groups have lost only their offsets in them.
+/// The output of `group delete`. If `topics` is not empty, only the offsets in those topics were deleted.
 #[derive(Serialize)]
 struct Deletion<'a> {
     deleted: Vec<&'a String>,
@@ -384,7 +384,7 @@ fn cell(value: Option<impl ToString>) -> String {
 }
 
 fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
-    // Other clients choose the ids, which must not control the terminal.
+    // Other clients choose the ids, so replace control characters before they reach the terminal.
     let rows = rows.map(|row| row.map(|text| text.replace(char::is_control, "\u{fffd}")));
     let mut table = Table::new(header);
     rows.into_iter().for_each(|row| table.add_row(row));

@@ -1,4 +1,4 @@
-//! `minikafka health`: checks the liveness or readiness of a local node or a cluster. Container health checks use it.
+//! `minikafka health`: checks whether a local node or a cluster is alive or ready. Containers use it.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -21,7 +21,8 @@ impl Health {
     }
 }
 
-/// Checks the node over loopback, without name resolution. A failure includes the node's reasons.
+/// Checks a local node or a cluster, and retries until `--wait` expires. A local node is reached over
+/// loopback, without name resolution. A failure includes the reported reasons.
 pub(crate) fn health(args: &Health) -> Outcome {
     let address = Health::address(args.at.as_deref())?;
     let runtime =

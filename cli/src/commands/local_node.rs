@@ -81,6 +81,7 @@ impl Node {
             .cloned()
             .map(|(host, port)| Address { host, port })
             .collect();
+
         let setting = |name: &str| {
             let entry = config["config"].as_array().and_then(|all| all.iter().find(|it| it["name"] == name));
             entry.and_then(|it| it["value"].as_str()).unwrap_or_default().to_owned()

@@ -101,6 +101,7 @@ async fn print_position(
     partitions: &[Partition],
     position: Position,
 ) -> Outcome {
+    // `rewind` is the N of `--at -N`: how many offsets to count back from the one that is found.
     let (spec, rewind) = match position {
         Position::Beginning => (OffsetSpec::Earliest, 0),
         Position::End => (OffsetSpec::Latest, 0),

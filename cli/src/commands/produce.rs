@@ -23,6 +23,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
     let may_use_saved_schemas = args.formats.need_schema() && args.connection.uses_local_cluster();
     let codec = args.formats.codec(may_use_saved_schemas)?;
     let trace_id = args.trace.then(trace::new_id);
+
     let written = run(async {
         let encoders = args.formats.encoders(&codec, args.topic.name()).await?;
         let writing = Writing {
@@ -51,6 +52,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
             extra.push(("enable.idempotence", "true"));
         }
         let client = connect_as(&args.connection, ClientKind::Producer, &extra).await?;
+
         let name = args.topic.name();
         let is_new = is_missing(&client, name).await;
         let config = client.config();
@@ -64,13 +66,14 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         }
         written.map_err(|failure| failure.with_acks(config.acks).with_request_timeout(config.request_timeout))
     });
-    // The trace is most useful when the write failed.
+
+    // Print the trace even if the write failed, because it is most useful then.
     let printed = trace_id.map_or(Ok(()), |id| trace::print(args, id));
     written.and(printed)
 }
 
-/// Whether the topic does not exist. A broker may not know a new topic yet, so a validate-only CreateTopics
-/// asks the controller to confirm it.
+/// Whether the topic does not exist. A broker may not know a new topic yet, so this also asks the controller,
+/// with a validate-only CreateTopics request.
 async fn is_missing(client: &Client, topic: &String) -> bool {
     if describe(client, topic).await.and_then(|it| it.error) != Some(ErrorCode::UnknownTopicOrPartition) {
         return false;

@@ -20,7 +20,7 @@ pub(crate) fn quorum(args: &Quorum) -> Outcome {
     }
 }
 
-/// Prints the state of the quorum as JSON, or as the text that `text` makes of it.
+/// Prints the state of the quorum as JSON, or formatted by `text`.
 async fn describe(connection: &Connection, text: fn(&QuorumDescription) -> String) -> Outcome {
     let client = connect(connection, &[]).await?;
     let quorum = client.admin().describe_quorum().await?;
@@ -42,7 +42,7 @@ fn members(quorum: &QuorumDescription) -> impl Iterator<Item = (&QuorumReplica, 
     voters.chain(quorum.observers.iter().map(|replica| (replica, "observer")))
 }
 
-/// Returns the leader's log end offset, or the high watermark if that is unknown.
+/// Returns the leader's log end offset if it is known, or else the high watermark.
 fn leader_end(quorum: &QuorumDescription) -> i64 {
     let leader = quorum.voters.iter().find(|voter| Some(voter.id) == quorum.leader);
     leader.and_then(|leader| leader.log_end_offset).unwrap_or(quorum.high_watermark)

@@ -36,8 +36,8 @@ pub(super) async fn release_empty(
     let deadline = Instant::now() + STARTUP_WAIT;
     let mut elections = Elections::new();
     loop {
-        // List the leaderless partitions before the query. In the other order, a partition could have no
-        // leader to release it during the query, then get one, and so appear in neither result.
+        // List the leaderless partitions before the query. Otherwise a partition that is leaderless during
+        // the query, and gets a leader right after it, would appear in neither result.
         let leaderless = leaderless_partitions(args, client).await?;
         let mut should_retry = !leaderless.is_empty();
         // Keep the releases of earlier rounds, but not their errors, which this round finds again if they

@@ -27,6 +27,7 @@ pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
     let command_config = args.connection.command_config.clone().filter(|file| file.is_file());
     let target =
         QueryTarget { at: args.at.clone(), bootstrap, command_config, set: args.connection.set.clone() };
+
     let deadline = Instant::now() + TIMEOUT;
     let response = loop {
         let response = diagnostics::query(&target, "trace", &[("id", trace.to_string())])?;
@@ -35,6 +36,7 @@ pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
         }
         std::thread::sleep(POLL_INTERVAL);
     };
+
     let text = match args.connection.output {
         Output::Json => response.to_string(),
         Output::Table => to_text(&response),

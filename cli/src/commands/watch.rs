@@ -125,7 +125,7 @@ fn print_changes(args: &TopicWatch, previous: &Snapshot, seen: &Snapshot) -> Out
     written(out.flush())
 }
 
-/// For example `leader=1 isr=1,2 replicas=1,2,3  (leader was 3; out of sync: 3)`.
+/// Formats a partition's state, as in `leader=1 isr=1,2 replicas=1,2,3  (leader was 3; out of sync: 3)`.
 fn state_text(before: Option<&PartitionView>, now: &PartitionView) -> String {
     let state = format!("leader={} isr={} replicas={}", leader(now), join(&now.isr), join(&now.replicas));
     let changes = change(before, now);

@@ -142,8 +142,7 @@ fn configure_key_stores(sources: &mut Sources) -> Result<Vec<(String, String)>, 
         }
     }
 
-    // Apply the settings as defaults. Where the user has set a key, that value stays, and is the one
-    // returned.
+    // Apply the settings as defaults. If the user has set a key, that value is kept and returned.
     let settings: Vec<_> =
         settings.into_iter().map(|(key, value)| (key.to_owned(), sources.get_or_set(key, &value))).collect();
     set_client_auth(sources, &listeners, !settings.is_empty());
@@ -272,7 +271,8 @@ fn add_plain_users(sources: &mut Sources, listeners: &[String], clients: &[User]
     }
 }
 
-/// The clients' credentials for each enabled SCRAM mechanism, and `broker`'s for the one that brokers use.
+/// Returns the SCRAM credentials to create. Each client gets one for every enabled mechanism, and `broker`
+/// gets one for the inter-broker mechanism only.
 fn scram_credentials(
     sources: &Sources,
     mechanisms: &str,

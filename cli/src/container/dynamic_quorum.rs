@@ -105,7 +105,7 @@ fn without_directory_id(entry: &str) -> &str {
     }
 }
 
-/// Whether the controller has been part of a quorum, whose voters it then finds in its metadata log or snapshot.
+/// Whether the controller has a metadata log or a snapshot. If so, it finds the voters there.
 fn has_metadata(sources: &Sources) -> bool {
     let directory = ["metadata.log.dir", "log.dirs", "log.dir"].into_iter().find_map(|key| sources.key(key));
     let files = std::fs::read_dir(Path::new(&directory.unwrap_or_default()).join("__cluster_metadata-0"));

@@ -25,7 +25,7 @@ use text::Answer;
 
 /// How long a watch runs before it prints its first progress line.
 const FIRST_PROGRESS: Duration = Duration::from_secs(1);
-/// About how many progress lines a watch prints, unless they would be more than the maximum interval apart.
+/// About how many progress lines a watch prints. A long watch prints more: one per `MAX_PROGRESS_INTERVAL`.
 const PROGRESS_LINES: u32 = 3;
 const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -52,8 +52,8 @@ fn diagnose_and_print(question: &Question<'_>) -> Outcome {
     }
     match diagnostics::send(target, "explain", &question.params())? {
         Reply::Answered(response, brokers) => print_node_response(question, response, brokers),
-        // A user who may not describe the cluster gets that error for a question about the whole cluster. For
-        // a topic or a group, the standard protocol may still give an answer.
+        // If the user may not describe the cluster, a question about the whole cluster fails with that
+        // denial. For a topic or a group, the standard protocol may still give an answer.
         Reply::Declined(failure, _)
             if failure.why_declined() == Some(Declined::Denied) && question.subject == Subject::Cluster =>
         {

@@ -62,12 +62,12 @@ struct Text {
 #[derive(Debug, Deserialize)]
 struct Source {
     node: String,
-    /// How old its state is, or `None` if it did not respond.
+    /// The age of the node's state, or `None` if it did not respond.
     age_ms: Option<u64>,
     silent_because: Option<String>,
 }
 
-/// Lines for a terminal. Clients and nodes choose much of their content, so it is escaped.
+/// Lines for a terminal. Much of the text comes from clients and nodes, so control characters are escaped.
 #[derive(Default)]
 struct Page(Vec<String>);
 
@@ -394,8 +394,8 @@ fn write_incident(page: &mut Page, incident: &Incident) {
 /// Returns one line for each cause, which is an incident or all findings of one kind about one group or
 /// topic. `omitted` counts the findings that the response has left out already.
 fn list_causes(findings: &[&Finding], incidents: &[Incident], omitted: usize) -> Vec<String> {
-    // Each cause is its first finding, and a count of further findings with the same code, group and topic. A
-    // finding that is merely an effect of a listed cause is left out, and not counted.
+    // Each entry holds the first finding of a cause, and the number of further findings with the same code,
+    // group and topic. A finding that is merely an effect of a listed cause is left out, and not counted.
     let mut causes: Vec<(&Finding, usize)> = Vec::new();
     for finding in findings {
         let is_alike = |it: &Finding| {
