@@ -30,7 +30,7 @@ pub(crate) struct Hangs {
     /// its own clock. This is the last timestamp that had arrived when the check began, so the controller
     /// knows that the findings are at least that recent.
     pub(crate) seen_after: Option<ControllerTime>,
-    /// The last such timestamp that had arrived when the latest probe began. `None` unless that probe has
-    /// succeeded and the disk has not been slow lately.
+    /// The last controller timestamp that had arrived when the latest probe began. `None` if that probe has
+    /// not succeeded, or if the disk has been slow lately.
     pub(crate) probed_after: Option<ControllerTime>,
 }

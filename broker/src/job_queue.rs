@@ -1,4 +1,4 @@
-//! Runs work for one partition in order on a task of its own, so that the caller never waits for its disk.
+//! Runs a partition's jobs in order on a separate task, so that the caller never waits for the disk.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -21,7 +21,7 @@ pub(crate) struct JobQueue(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     jobs: VecDeque<(Option<UpdateKind>, Job)>,
-    /// Whether a task has been handed out and has not yet found the queue empty.
+    /// Whether a task that `push` returned is still draining the queue.
     has_task: bool,
 }
 
@@ -37,7 +37,7 @@ impl JobQueue {
         !self.0.lock().has_task
     }
 
-    /// Queues a job, and drops a waiting one with the same key. The caller must spawn the task, if one is returned.
+    /// Queues a job, and drops any waiting job with the same key. The caller must spawn any returned task.
     #[must_use]
     pub(crate) fn push(&self, key: Option<UpdateKind>, job: Job) -> Option<impl Future<Output = ()> + use<>> {
         let mut state = self.0.lock();

@@ -1,10 +1,11 @@
-//! Strategies for choosing a partition's fetcher thread.
+//! Strategies for choosing a partition's fetcher thread. Each *source*, a leader that this broker fetches
+//! from, has its own threads.
 
 use std::collections::BTreeMap;
 
 use minikafka_model::BrokerId;
 
-/// The most threads for one source, whatever `num.replica.fetchers` says. Each takes file descriptors.
+/// Caps `num.replica.fetchers`, the number of threads for one source. Each thread uses file descriptors.
 pub(crate) const MAX_THREADS: usize = 256;
 
 /// Returns the thread with the fewest partitions. The lowest index wins a tie. `counts` maps the index of
@@ -13,11 +14,11 @@ pub(crate) fn fewest(threads: usize, counts: &BTreeMap<usize, usize>) -> usize {
     (0..threads).min_by_key(|index| counts.get(index).copied().unwrap_or(0)).unwrap_or(0)
 }
 
-/// Deals each source's partitions to its threads in turn. Given in order, the partitions of every topic are
-/// spread. Equal counts alone could leave the one busy topic on a single thread.
+/// Assigns each source's partitions to its threads in turn. If the partitions arrive sorted by topic, this
+/// spreads every topic. Balancing only the counts could put the one busy topic on a single thread.
 pub(crate) struct RoundRobin {
     threads: usize,
-    /// How many partitions of each source have been dealt.
+    /// How many partitions of each source have been assigned.
     dealt: BTreeMap<BrokerId, usize>,
 }
 
@@ -35,8 +36,8 @@ impl RoundRobin {
     }
 }
 
-/// Kafka's strategy: 31 times the topic's Java hash code plus the partition, modulo the thread count. It
-/// leaves threads idle when leaders alternate.
+/// Kafka's strategy: 31 times the topic's Java hash code plus the partition, modulo the thread count. It can
+/// leave threads idle: a source that leads every second partition uses only two of four threads.
 pub(crate) fn kafka(topic: &str, partition: i32, threads: usize) -> usize {
     let hash =
         topic.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));

@@ -1,4 +1,4 @@
-//! The state of a fetcher thread that outlives its streams.
+//! The state that a fetcher thread keeps when its stream to the leader is closed and opened again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! The loop of a fetcher thread: send the follower's log ends, wait for records, append them, repeat.
 //!
-//! A broker has `num.replica.fetchers` such threads for each leader, and `pool.rs` gives them their partitions.
-//! One request covers all partitions that this thread copies from one leader. The thread appends them in turn
-//! and only then sends the next request, which is also their acknowledgement. With
-//! `minikafka.replica.fetch.max.in.flight`, several such cycles overlap.
+//! A broker has `num.replica.fetchers` such threads for each leader, and `pool.rs` assigns their partitions.
+//! One request covers all partitions of the thread. The thread appends the records of the response and only
+//! then sends the next request, which also acknowledges them. With `minikafka.replica.fetch.max.in.flight`,
+//! several such cycles overlap.
 
 use minikafka_model::{Offset, TopicPartition};
 use minikafka_proto::replica::{FetchResponse, PartitionData};
@@ -68,7 +68,7 @@ impl LeaderStream {
         Ok(())
     }
 
-    /// Appends one message of a response. A large response has several, of which the final one is `last`.
+    /// Appends the records in one message. A large response has several messages, and `last` marks its end.
     fn handle_response(&mut self, fetcher: &Fetcher, response: FetchResponse) -> Result<(), StreamEnd> {
         if response.last {
             self.session.response_complete();
@@ -81,7 +81,7 @@ impl LeaderStream {
         let result =
             response.partitions.into_iter().try_for_each(|data| self.handle_partition(&mut appender, data));
 
-        // Even after a malformed partition, the effects of those before it must be performed.
+        // Even if a partition was malformed, the held batches of the earlier partitions must be appended.
         self.append_held(&mut appender);
         result
     }
@@ -117,7 +117,7 @@ impl LeaderStream {
         }
     }
 
-    /// Takes the step that the replica has chosen.
+    /// Passes the replica's next step to the session, and requests the leader's log bounds if it needs them.
     fn advance(&mut self, partition: TopicPartition, next: Next, leader_end: Option<Offset>) {
         self.session.advance(partition, next, leader_end);
         if let Next::AskBounds { leader_epoch, generation, .. } = next {

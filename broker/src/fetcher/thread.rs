@@ -1,4 +1,4 @@
-//! The main loop of a fetcher thread. It keeps a stream to its source open while it has partitions.
+//! The main loop of a fetcher thread. It keeps a stream to its leader open while it has partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,9 @@ impl Fetcher {
         let mut backoff = FIRST_BACKOFF;
         loop {
             let Some(commands) = self.inbox.take() else {
-                // A thread that was blocked may have started a fetch generation after its successor did,
-                // which invalidates the successor's fetch. These updates make the current owners start again.
+                // If this thread was blocked and replaced, it may have restarted a partition's fetch after
+                // its successor did. That raises the fetch generation, so the replica ignores the responses
+                // to the successor's fetch. These updates make the current owners restart their fetches.
                 for at in &self.partitions {
                     self.context.replicas.fetcher_updates.put(*at);
                 }

@@ -1,7 +1,7 @@
-//! Applies the follower throttle to one stream.
+//! Applies `follower.replication.throttled.rate` to one fetcher's stream.
 //!
 //! A leader sends records for every partition in the fetch session. Throttled partitions therefore wait
-//! outside it, and take turns to join it for one response.
+//! outside the session, and take turns: each is *released* into the session for one response.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(super) struct ThrottleQueue {
     waiting: Waiting,
     /// Released partitions whose response has not arrived.
     in_flight: BTreeSet<TopicPartition>,
-    /// When to look again for waiting partitions that the throttle has stopped applying to.
+    /// When to check next whether any waiting partition is no longer throttled.
     next_check: Mono,
 }
 
@@ -64,7 +64,8 @@ impl ThrottleQueue {
         }
     }
 
-    /// Whether the replica is throttled and outside the ISR. Delaying a member would delay `acks=all` writes.
+    /// Whether the replica is throttled and outside the ISR. Throttling the ISR would delay `acks=all`
+    /// writes.
     fn must_wait(&self, at: TopicPartition) -> bool {
         let FetcherContext { id, replicas, metadata, .. } = &*self.context;
         replicas.follower_throttle.applies(at, *id)

@@ -1,8 +1,8 @@
 //! Truncates the logs of followers in the background, so that the fetcher threads keep fetching.
 //!
-//! A truncation first copies and syncs the tail that it removes. After a change of leaders, hundreds of partitions may
-//! need that at once, and their fetcher's other partitions must not wait for it. So a partition leaves its fetch
-//! session until it is truncated, and then returns as after any change of its fetch position.
+//! A truncation first copies and syncs the tail that it removes. After a leader change, hundreds of
+//! partitions may need to truncate at once, and their fetcher's other partitions must not wait for them. So a
+//! partition leaves its fetch session until it is truncated, and then rejoins it at the new fetch position.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,9 +53,8 @@ impl Drop for Pending {
     }
 }
 
-/// Passes a replica an `input` that may truncate it. The input runs on the blocking pool of the calling
-/// fetcher thread. That thread waits for its pool when it stops, so no truncation outlasts the closing of the
-/// logs.
+/// Runs `input`, which may truncate the replica, on the blocking pool of the calling fetcher thread. That
+/// thread waits for its pool when it stops, so no truncation is still running when the logs are closed.
 pub(super) fn start(
     context: &Arc<FetcherContext>,
     hosted: Arc<Partition>,

@@ -184,7 +184,8 @@ impl Sums {
     }
 }
 
-/// Adds one replica's metrics to `scrape`, and counts it in `sums`. The size of a locked log is left out.
+/// Adds one replica's metrics to `scrape`, and counts it in `sums`. While the replica waits for its disk, the
+/// size of its log and its numbers of segments and producers are left out.
 fn put_replica(hosted: &Partition, image: &Image, now: Mono, sums: &mut Sums, scrape: &mut Scrape) {
     let (status, stable) = hosted.status(image);
     let log = hosted.try_lock().and_then(|core| {
@@ -258,11 +259,13 @@ fn put_leader(
     let is_under_replicated = wanted > in_sync;
     let is_under_min_isr = in_sync < min_isr;
     let is_at_min_isr = in_sync == min_isr;
+
     sums.leaders += 1;
     sums.under_replicated += usize::from(is_under_replicated);
     sums.under_min_isr += usize::from(is_under_min_isr);
     sums.at_min_isr += usize::from(is_at_min_isr);
     sums.reassigning += usize::from(state.is_some_and(|state| state.is_reassigning()));
+
     scrape.put(&metric::PARTITION_UNDER_REPLICATED, &labels, i64::from(is_under_replicated));
     scrape.put(&metric::PARTITION_UNDER_MIN_ISR, &labels, i64::from(is_under_min_isr));
     scrape.put(&metric::PARTITION_AT_MIN_ISR, &labels, i64::from(is_at_min_isr));

@@ -122,7 +122,7 @@ impl StateReader {
         }
     }
 
-    /// Describes the hosted replicas, or the logs that wait for metadata if there are none.
+    /// Describes the hosted replicas. If there are none, it describes the logs that wait for metadata.
     fn replicas(&self) -> Vec<ReplicaState> {
         let mut replicas = Vec::new();
         for hosted in &self.partitions.all() {
@@ -141,8 +141,8 @@ impl StateReader {
         replicas
     }
 
-    /// Maps each node id to its host. A broker's listener takes precedence over a dynamic voter's endpoint,
-    /// and that over a configured controller address.
+    /// Maps each node id to its host. The sources are, in order of precedence: a broker's inter-broker
+    /// listener, a dynamic voter's endpoint, and a configured controller address.
     fn node_hosts(&self) -> BTreeMap<i32, String> {
         let mut hosts = BTreeMap::new();
         for broker in self.metadata.load().brokers().values() {

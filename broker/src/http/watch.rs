@@ -34,6 +34,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         requests: thread.traffic.requests.get(),
         busy_ns: thread.traffic.busy_ns.get(),
     });
+
     let registration = image.broker(broker.id);
     let listener = registration.and_then(|it| it.listener(&settings.inter_broker_listener));
     let listeners = registration.into_iter().flat_map(|it| &it.listeners);
@@ -79,8 +80,8 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
     }
 }
 
-/// Returns the key and the offsets of a partition. `None` if this broker does not lead it, or it waits for
-/// its disk.
+/// Returns the key and the offsets of a partition. Returns `None` if this broker is not its leader, or if the
+/// replica is waiting for its disk.
 fn leader_state(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
     let core = hosted.try_lock().filter(|it| it.replica.leads())?;
     let status = core.replica.status();

@@ -1,8 +1,8 @@
 //! Validates the batches of one Produce request within its budget for decompression.
 //!
 //! Checking a batch's records means decompressing them, and a few bytes can expand to gigabytes. So a request
-//! has two budgets. Within the small one, batches are checked *inline*, on the network thread. The others are
-//! checked on the blocking pool, and fail once the large budget is used up.
+//! has two budgets. Within the small budget, batches are checked *inline*, on the network thread. The
+//! remaining batches are checked on the blocking pool, and fail once the large budget is used up.
 
 use bytes::Bytes;
 use minikafka_model::WallMs;
@@ -10,7 +10,7 @@ use minikafka_model::batch::{
     Batch, BatchHeader, BatchRefusal, CheckRules, Checked, Compression, CompressionType, Received,
 };
 
-/// What one request may decompress or compress on a network thread.
+/// How many bytes one request may decompress or compress on a network thread.
 const INLINE_BYTES: usize = 256 << 10;
 /// The largest batch that a network thread tries to decompress or compress. A larger one would probably
 /// exceed [`INLINE_BYTES`].
@@ -18,9 +18,9 @@ const MAX_INLINE_PACKED_BYTES: usize = 64 << 10;
 /// The highest zstd level at which a network thread compresses. Higher levels take milliseconds even for a
 /// small batch.
 const MAX_INLINE_ZSTD_LEVEL: i32 = 3;
-/// What a request may decompress on the blocking pool, however small it is.
+/// How many bytes even the smallest request may decompress on the blocking pool.
 const BASE_BYTES: usize = 256 << 20;
-/// What each byte of its batches adds to [`BASE_BYTES`]. With 1 MiB of batches, the budget is 320 MiB.
+/// How much each byte of a request's batches adds to [`BASE_BYTES`]. 1 MiB of batches gives 320 MiB.
 const BYTES_PER_BATCH_BYTE: usize = 64;
 
 pub(super) type Validated = Result<Batch<Checked>, BatchRefusal>;
@@ -48,7 +48,8 @@ impl BatchBudget {
         BatchBudget { total, left: total, inline_left: INLINE_BYTES }
     }
 
-    /// Validates a batch if that is cheap enough for a network thread, and otherwise leaves it in `records`.
+    /// Validates a batch if that is cheap enough for a network thread. Otherwise it returns `None` and leaves
+    /// the batch in `records`.
     pub(super) fn check_inline(
         &mut self,
         records: &mut Bytes,
@@ -73,11 +74,11 @@ impl BatchBudget {
             self.inline_left -= records.len();
         }
 
-        // Only an attempt shows the decompressed size, so `records` keeps the batch for a second one.
+        // The decompressed size is unknown in advance, so `records` keeps the batch in case it is too large.
         match check(records.clone(), rules, now, &mut self.inline_left) {
             Err(refusal) if refusal.is_over_budget() => None,
             validated => {
-                // The batch is modified in place if nothing else refers to its bytes.
+                // Drop this second reference to the bytes, so that the batch can be modified in place.
                 *records = Bytes::new();
                 Some(validated)
             }

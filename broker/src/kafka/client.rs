@@ -26,7 +26,7 @@ pub(crate) struct Client {
     pub(crate) listener: Arc<str>,
     /// The software name and version from ApiVersions v3 or later.
     pub(crate) software: Option<(String, String)>,
-    /// Whether it is a nearby librdkafka, which gets smaller Fetch responses.
+    /// Whether the client is a librdkafka with a short round trip, which gets smaller Fetch responses.
     pub(crate) link: LibrdkafkaLink,
     /// The authenticated identity, such as `User:alice`.
     pub(crate) principal: Arc<str>,
@@ -42,7 +42,7 @@ pub(crate) struct Client {
     pub(crate) throttler: Option<Arc<Throttler>>,
     /// The connection's identity for share sessions. The first request of a share session sets it.
     pub(crate) share_connection: Option<Arc<ShareConnection>>,
-    /// The partitions of its last fetches, so that the next one can skip those that have not changed.
+    /// The partitions of recent fetches, so that the next fetch can skip those that have not changed.
     pub(crate) watched: WatchedByConnection,
     /// Which partitions to read first when the response budget has no space for all that a fetch requests.
     pub(crate) read_order: ReadOrderOfConnection,
@@ -77,7 +77,7 @@ impl Client {
         self.principal.strip_prefix("User:").unwrap_or(&self.principal)
     }
 
-    /// Counts a request. The client is listed from its first request after the handshakes, which identify it.
+    /// Counts a request. The first request after the handshakes also adds the client's identity to `clients`.
     pub(crate) fn count_request(&self, clients: &Clients, request: &RequestFrame, size: usize) {
         if !matches!(request.key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
             self.activity.identify(clients, || ClientIdentity {

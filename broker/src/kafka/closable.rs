@@ -1,5 +1,5 @@
-//! A stream that another thread can close while its task hangs in a disk operation. The client would
-//! otherwise wait for its own timeout, with its requests for all other partitions queued behind.
+//! A stream that another thread can close while the connection's task hangs in a disk operation. Otherwise
+//! the client would wait for its own timeout, and its requests for all other partitions would be stuck too.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -43,7 +43,7 @@ use super::response_writer::{InFlight, Response, ResponseWriter, WriteEnd};
 use crate::metrics::Stopwatch;
 use crate::response_gate::ResponseGate;
 
-/// Produce requests are gathered until they reach this size. More would leave the processor's cache.
+/// Produce requests are gathered until they reach this total size. More would not fit in the CPU cache.
 const GATHER_BYTES: usize = 256 << 10;
 
 /// Handles the requests of a connection. `KafkaApis` implements this, and a secured listener wraps it to
@@ -52,7 +52,7 @@ pub(crate) trait RequestHandler {
     /// The kind of work that `frame` causes, if it is too much for a network thread.
     fn work(&self, frame: &[u8]) -> Option<Work>;
 
-    /// Returns the fault injector, unless it has nothing to do.
+    /// Returns the fault injector, or `None` while it is inactive.
     fn interceptor(&self) -> Option<&Interceptor>;
 
     /// Runs the synchronous part of the request in `frame`, except for the appends of a Produce request.
@@ -138,12 +138,12 @@ struct Connection<'a, W, H> {
 }
 
 impl<'a, W: AsyncWrite + Unpin, H: RequestHandler> Connection<'a, W, H> {
-    /// Reads and starts one request after the other. It returns only with the end of the connection.
+    /// Reads and starts one request after another. Returns only when the connection ends.
     async fn run(
         &mut self,
         mut frames: FrameReader<impl AsyncRead + Unpin>,
     ) -> Result<Infallible, ConnectionEnd> {
-        // Since when this connection has kept its thread without waiting.
+        // When this connection last began to run without yielding its thread. `None` after a wait.
         let mut busy_since = None;
         // When the last wait for admission or for a quota ended. The request metrics exclude those waits, so
         // a request's stopwatch starts no earlier than this.
@@ -264,11 +264,12 @@ impl<'a, W: AsyncWrite + Unpin, H: RequestHandler> Connection<'a, W, H> {
         let mut busy_since = Instant::now();
         append_together(&mut self.gathered);
 
-        // Each request appends those of its batches that did not share an append.
+        // Each request now appends the batches that `append_together` has left out.
         for (appends, request) in self.gathered.drain(..).zip(self.gathered_requests.drain(..)) {
             respond(&mut self.responses, appends.start(&self.client.offload), request).await?;
             if busy_since.elapsed() >= TIME_SLICE {
-                // On a slow disk, neither this response nor other connections wait for the remaining appends.
+                // Yield, so that on a slow disk this response and other connections need not wait for the
+                // remaining appends.
                 self.responses.until(pin!(tokio::task::yield_now())).await?;
                 busy_since = Instant::now();
             }
@@ -304,8 +305,8 @@ async fn respond<'a>(
     Ok(())
 }
 
-/// Runs a request that is not gathered, until the connection may start the next one. An expensive one leaves
-/// the network thread first. The reply is never deferred.
+/// Runs a request that is not gathered, until the connection may start the next request. An expensive request
+/// leaves the network thread first. The returned reply is never `Reply::Deferred`.
 async fn start_ungathered<H: RequestHandler>(
     handler: &H,
     client: &mut Client,

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use crate::metadata_cache::MetadataCache;
 use crate::settings::BrokerSettings;
 
-/// How many connections may wait above the limit. They stand for Kafka's TCP backlog.
+/// How many connections may wait above the limit. In Kafka, they would wait in the TCP backlog.
 const MAX_WAITING: usize = 128;
 /// How often the first waiting client checks for a closed connection or a higher limit.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -28,8 +28,8 @@ pub(super) struct ConnectionQuota {
     metadata: Arc<MetadataCache>,
     /// How many permits exist, over all listeners.
     open: Arc<AtomicUsize>,
-    /// Whether this listener ignores the limit. As in Kafka, the inter-broker listener does if clients have
-    /// another listener.
+    /// Whether this listener ignores the limit. As in Kafka, that is true of the inter-broker listener,
+    /// unless it is the only listener.
     exempt: bool,
     /// The connections without a permit, oldest first. Dropping a sender closes its connection.
     waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
@@ -67,9 +67,9 @@ impl ConnectionQuota {
         }
     }
 
-    /// The current `max.connections`: this broker's dynamic value, the cluster's, or the static one.
-    /// A dynamic value of 0 is ignored if the broker has only one listener, because no client could connect
-    /// to change it back.
+    /// Returns the current `max.connections`: this broker's dynamic value, else the cluster-wide default,
+    /// else the static value. A dynamic value of 0 is ignored if the broker has only one listener, because no
+    /// client could connect to change it back.
     pub(super) fn limit(&self) -> usize {
         let image = self.metadata.load();
         [ConfigResource::Broker(self.settings.id), ConfigResource::ClusterDefault]
@@ -120,9 +120,9 @@ impl ConnectionQuota {
         if self.exempt || others < self.limit() { Some(permit) } else { None }
     }
 
-    /// Completes when a connection without a permit must close: after `connections.max.idle.ms`, or when too
-    /// many wait. The oldest one then makes way for a new one, so waiting clients can neither use up file
-    /// descriptors nor keep a broker out.
+    /// Completes when a connection without a permit must close: after `connections.max.idle.ms`, or when it
+    /// is the oldest in a full queue and another arrives. So waiting clients can neither use up the file
+    /// descriptors nor keep another broker from connecting.
     pub(super) async fn evicted(&self) {
         let (keep, evicted) = oneshot::channel();
         {

@@ -252,8 +252,8 @@ impl KafkaApis {
                 share_fetch::acknowledge(&request, client, access, &self.shares, &self.fetch)
             }),
 
-            // Handshakes and discovery. `client_image` names this broker as a leader only once its replica
-            // leads.
+            // Handshakes and discovery. `client_image` names this broker as a partition's leader only once
+            // the local replica has become the leader.
             ApiKey::ApiVersions if is_query => {
                 call.read()?.later(|request| diagnostics::handle(request, self.explainer.clone()))
             }

@@ -39,8 +39,8 @@ const FIRST_INCREMENTAL_EPOCH: i32 = 1;
 const FINAL_EPOCH: i32 = -1;
 /// A session idle for this long may be evicted. This is a constant in Kafka too.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
-/// The most partitions in a session. A tiny request reads them all on a network thread, so a larger fetch
-/// goes without a session.
+/// The most partitions in a session. Even a tiny incremental request makes a network thread go through all of
+/// them, so a fetch with more partitions gets no session.
 const MAX_PARTITIONS: usize = 20_000;
 
 /// One partition of a Fetch request.
@@ -100,13 +100,13 @@ impl Context {
 /// The sessions of this broker.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
-    /// The most sessions that it may have.
+    /// The maximum number of sessions.
     slots: usize,
-    /// By session id. Whoever needs both locks takes this one before a session's.
+    /// The sessions by id. Lock order: this lock first, then a session's.
     sessions: Mutex<BTreeMap<i32, Slot>>,
 }
 
-/// A session, and what eviction must know of it without taking its lock.
+/// A session, with the fields that eviction reads without locking the session.
 #[derive(Debug)]
 struct Slot {
     created: Mono,
@@ -160,7 +160,7 @@ impl FetchSessions {
     fn enter_incremental(&self, now: Mono, by_id: bool, request: &FetchRequest) -> Context {
         let id = request.session_id;
         let mut sessions = self.sessions.lock();
-        // Merging such a request would hold the lock of all sessions for too long.
+        // Drop the session of an oversized request. Merging it would hold the cache's lock for too long.
         if request.items() > MAX_PARTITIONS {
             sessions.remove(&id);
         }
@@ -199,8 +199,8 @@ impl FetchSessions {
         Context::Incremental { id, session: shared, wanted }
     }
 
-    /// Opens a session after a full response, which has one entry for each of `wanted`. Returns its id, or
-    /// [`NO_SESSION`] if it is too large or the cache is full.
+    /// Opens a session after a full response, which has one entry for each of `wanted`. Returns the session's
+    /// id, or [`NO_SESSION`] if the session would be too large or the cache is full.
     pub(crate) fn open<'a>(
         &self,
         now: Mono,
@@ -267,8 +267,7 @@ impl FetchSessions {
     }
 }
 
-/// Picks the id of a new session. Ids are random, as in Kafka, so that a client cannot guess that of
-/// another's session.
+/// Picks an unused session id. As in Kafka, ids are random, so that a client cannot guess another client's.
 fn unused_id(sessions: &BTreeMap<i32, Slot>) -> i32 {
     let mut random = rand::rng();
     loop {
@@ -279,7 +278,7 @@ fn unused_id(sessions: &BTreeMap<i32, Slot>) -> i32 {
     }
 }
 
-/// Whether these partitions are too many for a session. One with an overlong topic name counts several times.
+/// Whether these partitions are too many for a session. Those with an overlong topic name count extra.
 fn is_too_large(wanted: &[RequestedPartition]) -> bool {
     let weights = wanted.iter().map(|partition| match &partition.topic {
         TopicKey::Name(name) => weight(name, 1),
@@ -290,9 +289,9 @@ fn is_too_large(wanted: &[RequestedPartition]) -> bool {
 
 /// Frees a slot for a new session with `size` partitions, and returns whether it could.
 ///
-/// It evicts the least recently used session if that is idle. Otherwise it evicts the smallest one below
-/// `size`, because a larger session saves more. Young sessions are spared, or clients would keep evicting
-/// each other.
+/// It evicts the least recently used session if that has been idle for `EVICTABLE_AFTER`. Otherwise it evicts
+/// the smallest session with fewer than `size` partitions, because a larger session saves more. Sessions
+/// younger than `EVICTABLE_AFTER` are spared, or clients would keep evicting each other.
 fn evict(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
     let idle = sessions
         .iter()

@@ -1,10 +1,10 @@
 //! Keeps the Fetch responses of a nearby librdkafka consumer small enough for its allocator to reuse their
 //! memory.
 //!
-//! librdkafka allocates one buffer for each response, and glibc maps a buffer above 32 MiB afresh each time.
-//! The page faults cost more than an extra round trip on a short link, and less than one on a long link. Much
-//! smaller responses would slow an application down: they leave less in librdkafka's queue when it backs off
-//! for a second.
+//! librdkafka allocates one buffer for each response, and glibc maps new pages for every buffer above 32 MiB.
+//! On a short link, the resulting page faults cost more than an extra round trip. On a long link they cost
+//! less. Much smaller responses would slow an application down, because they leave fewer records in
+//! librdkafka's queue when it backs off for a second.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ pub(crate) enum LibrdkafkaLink {
     /// Another client, or one that may be far away.
     #[default]
     Unknown,
-    /// Its ApiVersions request was handled at `since`, and no other has arrived yet.
+    /// A librdkafka whose ApiVersions request was handled at `since`. Its next request has not arrived yet.
     Measuring { since: Instant },
     /// A librdkafka within [`MAX_NEARBY_ROUND_TRIP`].
     Nearby,
@@ -45,8 +45,8 @@ impl LibrdkafkaLink {
         }
     }
 
-    /// Returns the `max_bytes` with which to serve a fetch that has `requested` a limit. `needed` returns the
-    /// size that its `min_bytes` and its per-partition limits call for. A fetch that needs more than
+    /// Returns the `max_bytes` to use in place of the `requested` value. `needed` returns the size that the
+    /// fetch's `min_bytes` and per-partition limits require. A fetch that needs more than
     /// [`NEARBY_MAX_BYTES`] is not shortened.
     pub(super) fn max_bytes(self, requested: i32, needed: impl FnOnce() -> i32) -> i32 {
         let may_shorten = self == LibrdkafkaLink::Nearby && requested > NEARBY_MAX_BYTES;

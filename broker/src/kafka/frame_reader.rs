@@ -46,7 +46,7 @@ pub(crate) struct FrameReader<R> {
     /// Whether `ahead` has grown in [`FrameReader::closed`]. Its `capacity()` cannot tell, because that omits
     /// the part that was consumed.
     has_grown: bool,
-    /// `socket.request.max.bytes`: a longer frame closes the connection.
+    /// A longer frame closes the connection. After authentication, this is `socket.request.max.bytes`.
     max_bytes: usize,
     /// The largest frame completed on this connection. That much may be allocated up front.
     largest: usize,
@@ -119,8 +119,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Waits until the client disconnects. Its frames can still be read afterwards.
     ///
-    /// The end of a stream shows only behind its data, so this buffers what arrives. After [`MAX_WATCHED`]
-    /// bytes it stops reading, and never completes.
+    /// The end of the stream is visible only after all data has been read, so this buffers what arrives.
+    /// After [`MAX_WATCHED`] bytes it stops reading, and never completes.
     pub(crate) async fn closed(&mut self) -> FrameEnd {
         while self.ahead.len() < MAX_WATCHED {
             self.has_grown |= self.ahead.len() > READ_AHEAD;
@@ -145,8 +145,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads while the next length prefix is incomplete. An idle connection waits here.
     async fn read_more_of_prefix(&mut self) -> Result<(), FrameEnd> {
-        // Free a grown buffer: the requests that piled up are gone, and the connection may now be idle for
-        // long.
+        // Free a grown buffer. Its requests have been consumed, and the connection may now stay idle.
         if std::mem::take(&mut self.has_grown) {
             self.ahead = BytesMut::from(&self.ahead[..]);
         }

@@ -176,7 +176,7 @@ async fn authenticate(
     Ok((stream, pending_io))
 }
 
-/// Handles one small request at a time until the session has a user. The last response is returned unsent.
+/// Runs the SASL exchange, one request at a time, and returns the user. The last response is returned unsent.
 async fn exchange_sasl(
     session: &mut SaslSession<'_>,
     stream: &mut Stream,
@@ -215,7 +215,7 @@ async fn exchange_sasl(
         }
 
         let written = write.write_all(&response).await.and(write.flush().await);
-        // A failed authentication says more than a failure to send its response.
+        // If both have failed, report the authentication error instead of the write error.
         if let Some(failure) = failure {
             return Err(failure.into());
         }
@@ -223,7 +223,7 @@ async fn exchange_sasl(
     }
 }
 
-/// Passes requests to the handlers for as long as the SASL session, if any, is valid.
+/// Passes requests to the handlers. On a SASL listener, it does so only while the session is valid.
 struct SessionHandler<'a> {
     apis: &'a KafkaApis,
     /// Only this connection takes the lock. It is there because [`RequestHandler::begin`] has `&self`.

@@ -119,7 +119,7 @@ impl<'a> SaslSession<'a> {
     /// Decides what happens to the connection's next frame, and advances the state.
     pub(super) fn receive(&mut self, frame: Bytes) -> Result<Step, SessionError> {
         if let State::Authenticated { expires, .. } = self.state {
-            // As in Kafka, only a session that expires can be renewed. It may have expired already.
+            // As in Kafka, only a session with an expiry time can be renewed, even after that time.
             let is_renewal =
                 expires.is_some() && frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes());
             if !is_renewal {
@@ -217,7 +217,7 @@ impl<'a> SaslSession<'a> {
             "a session counts as failed until its token is accepted"
         );
 
-        // This token only acknowledges the challenge that has refused the previous one.
+        // After a refused OAuth token, the client's next token only acknowledges the error challenge.
         if let Some(refusal) = self.take_refusal() {
             return Err(refusal);
         }
@@ -269,7 +269,7 @@ impl<'a> SaslSession<'a> {
     }
 }
 
-/// Kafka's message for a failed authentication. The exact reason is not for the client, and is only logged.
+/// Returns Kafka's message for a failed authentication. The exact reason is only logged.
 fn failure_message(mechanism: Mechanism, error: &SessionError) -> String {
     match (mechanism, error) {
         (Mechanism::Plain, _) => "Authentication failed: Invalid username or password".to_owned(),

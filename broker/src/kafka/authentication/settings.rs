@@ -32,7 +32,7 @@ pub(crate) struct ListenerSecurity {
 
 /// The SASL settings of one listener.
 pub(super) struct SaslSettings {
-    /// The enabled mechanisms, each with the lifetime of its sessions.
+    /// The enabled mechanisms, each with its session lifetime (`connections.max.reauth.ms`), if any.
     pub(super) mechanisms: Vec<(Mechanism, Option<Duration>)>,
     pub(super) plain_users: plain::Users,
     /// Present if OAUTHBEARER is among the mechanisms.
@@ -120,7 +120,8 @@ impl SaslSettings {
         const SIZE: &str = "sasl.server.max.receive.size";
         const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
-        // A mechanism that cannot be offered is skipped only if the listener has another.
+        // GSSAPI and an unconfigured OAUTHBEARER are skipped with a warning, but only if the listener has
+        // another usable mechanism. Otherwise they are errors.
         let names = config.listener_text(listener, MECHANISMS).unwrap_or_default().split(',').map(str::trim);
         let supported = || names.clone().filter_map(|name| Mechanism::parse(MECHANISMS, name).ok());
         let has_supported = supported().next().is_some();

@@ -73,7 +73,7 @@ pub(crate) struct Access {
     /// The version of the request.
     pub(super) version: i16,
     api: ApiKey,
-    /// Whether the request has the client id of `explain`, which any client can give itself.
+    /// Whether the request has the client id of `minikafka explain`. Any client can claim that id.
     is_explain: bool,
     log: Arc<DenialLog>,
 }
@@ -146,8 +146,8 @@ impl Access {
         )
     }
 
-    /// Reduces an authorized-operations field (KIP-430) to the operations that this client may perform. The
-    /// field has one bit per operation. It is left alone if the request did not ask for it.
+    /// Reduces an authorized-operations field (KIP-430), which has one bit per operation, to what this client
+    /// may do. Without `Describe`, it becomes 0. It is left alone if the request did not ask for it.
     pub(super) fn narrow(&self, field: &mut i32, kind: ResourceType, name: &str) {
         if *field != OPERATIONS_OMITTED {
             let visible = self.allows(Operation::Describe, kind, name);

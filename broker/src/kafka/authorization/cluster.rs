@@ -65,7 +65,7 @@ impl Authorize for sasl_authenticate::SaslAuthenticateRequest {
 
 impl Authorize for diagnostics::DiagnosticRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
-        // `release` lets partitions go on without records that may be on lost data directories. It is the
+        // `release` makes partitions stop waiting for records that may be on lost data directories. It is the
         // only diagnostic query that changes anything, and needs the same permission as a leader election.
         if self.route == minikafka_watch::release::ROUTE {
             return Verdict::require(access.cluster(Alter), |response: &mut Self::Response, _| {

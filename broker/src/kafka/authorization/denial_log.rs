@@ -145,7 +145,7 @@ impl fmt::Display for Denied<'_> {
 }
 
 /// Returns the operation that the suggested ACL allows, and a hint to print before it, which may be empty.
-/// A client that may only describe its group or transactional id would fail at its next request.
+/// For FindCoordinator it suggests more than the denied `Describe`, or the client's next request would fail.
 fn operation_to_allow(api: ApiKey, kind: ResourceType, denied: Operation) -> (Operation, &'static str) {
     match (api, kind, denied) {
         (ApiKey::FindCoordinator, ResourceType::Group, _) => {

@@ -108,6 +108,7 @@ impl Authorize for offset_commit::OffsetCommitRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
         use offset_commit::{CommitTopic, PartitionResult, TopicResult};
         let group = access.group(Read, &self.group_id);
+        // Without topics, `Verdict::each` would deny nothing and the handler would run.
         if group.is_err() && self.topics.is_empty() {
             return Verdict::Deny(Default::default());
         }

@@ -65,7 +65,7 @@ impl Authorize for create_topics::CreateTopicsRequest {
         let empty_result = |name| TopicResult { name, configs: Some(Vec::new()), ..Default::default() };
         Verdict::each(
             &mut self.topics,
-            // The controller refuses the name of the metadata log to everyone alike.
+            // The name of the metadata log needs no check: the controller refuses it for every client.
             |topic| {
                 if topic.name == KAFKA_METADATA_TOPIC { Ok(()) } else { access.create_topic(&topic.name) }
             },
@@ -111,7 +111,7 @@ impl Authorize for delete_topics::DeleteTopicsRequest {
             return Verdict::Allow;
         }
 
-        // The names of an older request join the newer list, so that one check covers both.
+        // Older versions use `topic_names`. Move those into `topics`, so that one check covers both.
         let by_name = |name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO };
         self.topics.extend(self.topic_names.drain(..).map(by_name));
         let check = |topic: &DeleteTopicState| {

@@ -43,6 +43,7 @@ impl Authorize for add_partitions_to_txn::AddPartitionsToTxnRequest {
                 response.error_code = code;
             });
         }
+
         let transaction = access.transaction(Write, &self.v3_and_below_transactional_id);
         let check = |topic: &RequestTopic| transaction.and_then(|()| access.topic(Write, &topic.name));
         let all = transaction.and_then(|()| self.v3_and_below_topics.iter().try_for_each(check));
@@ -82,6 +83,7 @@ impl Authorize for txn_offset_commit::TxnOffsetCommitRequest {
         let transaction_and_group = access
             .transaction(Write, &self.transactional_id)
             .and_then(|()| access.group(Read, &self.group_id));
+        // Without topics, `Verdict::each` would deny nothing and the handler would run.
         if transaction_and_group.is_err() && self.topics.is_empty() {
             return Verdict::Deny(Default::default());
         }

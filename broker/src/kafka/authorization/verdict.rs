@@ -1,11 +1,11 @@
-//! The permission declaration of a request type, and its result.
+//! How a request type declares its permissions (`Authorize`), and the result of the check (`Verdict`).
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::Request;
 
 use super::access::Access;
 
-/// Declares the permissions of a request. The broker cannot decode a request without this.
+/// Declares the permissions of a request. `Call::read` decodes only request types that implement this trait.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not declare its permissions",
     note = "implement `Authorize` for it in broker/src/kafka/authorization"

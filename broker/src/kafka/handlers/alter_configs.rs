@@ -419,8 +419,8 @@ impl Broker<'_> {
         }
     }
 
-    /// Rejects most security settings if this broker is secured. The controller cannot check that, because it
-    /// knows only its own security settings.
+    /// On a secured broker, rejects the security settings that cannot change at run time. The controller
+    /// cannot check this, because it knows only its own security settings.
     fn check_security(&self, resource: &Of, changes: &[ConfigChange]) -> Result<(), ApiError> {
         let one_broker = matches!(resource, Of::Broker(_));
         let set = changes.iter().filter(|it| it.operation() != ConfigOperation::Delete);
@@ -433,8 +433,8 @@ impl Broker<'_> {
         Ok(())
     }
 
-    /// Rejects a connection limit that no client could undo. With several listeners, the inter-broker
-    /// listener stays open.
+    /// Rejects `max.connections=0` on a broker with one listener, because no client could connect to undo it.
+    /// With several listeners, the inter-broker listener stays open.
     fn check_reachable(&self, changes: &[ConfigChange]) -> Result<(), ApiError> {
         let closes = |change: &ConfigChange| {
             change.key == "max.connections"
@@ -462,6 +462,7 @@ impl Broker<'_> {
             let text = format!("{key} names no TLS listener that serves clients or brokers");
             return Err((ErrorCode::InvalidConfig, Some(text)));
         }
+
         let removed = before.into_iter().flat_map(Values::keys).filter(|key| !after.contains_key(*key));
         let touched = set.chain(removed.map(String::as_str));
         let mut stores = self.stores.iter().filter(|it| touched.clone().any(|key| it.uses(key)));

@@ -1,5 +1,5 @@
 //! Logs warnings for accepted settings that are risky or have no effect. Kafka's responses have no field for
-//! them.
+//! warnings.
 
 use minikafka_explain::setting_risk;
 use minikafka_metadata::Image;
@@ -27,6 +27,7 @@ pub(super) fn warn_for_resource(image: &Image, resource_type: i8, name: &str, ke
             return warn_for_topic(name, partition.map(|it| it.replicas.len()), key, value);
         }
         BROKER if name.is_empty() => (Scope::ClusterDefault, "all brokers"),
+        // The keys with this prefix are markers that `minikafka cluster` sets for its own throttles.
         BROKER if !key.starts_with(THROTTLE_MARKER_PREFIX) => (Scope::Broker, "broker "),
         _ => return,
     };

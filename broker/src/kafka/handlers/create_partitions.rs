@@ -54,7 +54,8 @@ pub(crate) async fn handle(
     CreatePartitionsResponse { results, throttle_time_ms }
 }
 
-/// Whether the controller would accept the new partition count, going by `image`.
+/// Whether `image` has the topic with fewer partitions than requested. The offsets and transaction topics
+/// never count, because the controller refuses to grow them.
 fn may_grow(topic: &PartitionsTopic, image: &Image) -> bool {
     let count = usize::try_from(topic.count).unwrap_or(0);
     ![OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&topic.name.as_str())
@@ -68,7 +69,6 @@ fn to_new_partitions(topic: PartitionsTopic) -> NewPartitions {
 }
 
 fn result(name: String, (code, error_message): ApiError) -> TopicResult {
-    // A successful result has no message.
     let error_message = if code == ErrorCode::None { None } else { error_message };
     TopicResult { name, error_code: code.code(), error_message }
 }

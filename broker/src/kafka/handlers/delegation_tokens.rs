@@ -18,8 +18,8 @@ const USER: &str = "User";
 const TIMESTAMP_IF_DISABLED: i64 = 0;
 const NO_TIMESTAMP: i64 = -1;
 
-/// The error of a token request. An anonymous client may not send one, and for any other, tokens are
-/// disabled.
+/// Returns the error for a token request. Anonymous clients may not send one. All other clients are told that
+/// tokens are disabled.
 fn refusal(client: &Client) -> ErrorCode {
     if client.is_anonymous() {
         ErrorCode::DelegationTokenRequestNotAllowed

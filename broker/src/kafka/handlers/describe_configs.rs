@@ -120,7 +120,7 @@ fn resource_configs(
     }
 }
 
-/// Builds a resource's result from the entries whose keys it requests, or from all if it names none.
+/// Builds a resource's result. If the request names keys, only their entries are kept.
 fn resource_result(
     resource: wire::ConfigResource,
     entries: Result<Vec<ConfigEntry>, ResourceError>,
@@ -152,7 +152,7 @@ fn resource_result(
     }
 }
 
-/// Shortens a name or value that an earlier release stored and that would make the response unreadable.
+/// Shortens a name or value that is too long for clients to decode. Earlier releases could store those.
 fn abbreviate(text: &mut String) {
     if text.len() > MAX_STRING_BYTES {
         *text = format!("{text:.255}... ({} bytes)", text.len());
@@ -206,13 +206,14 @@ struct Layer<'a> {
 
 /// Returns this broker's settings, highest precedence first.
 fn broker_layers<'a>(image: &'a Image, settings: &'a BrokerSettings) -> [Layer<'a>; 4] {
+    // Group configs and the controller's cordon marker are stored as broker configs, but are not listed.
     let stored = |values: Option<&'a BTreeMap<String, String>>| {
         let values = values.into_iter().flatten().map(|(name, value)| (name.as_str(), value.as_str()));
         values.filter(|(name, _)| GroupKey::group_of(name).is_none() && *name != STATIC_CORDON).collect()
     };
     let dynamic = dynamic(image, settings);
 
-    // Our own keys appear only in `/v1/config`.
+    // Static `minikafka.*` keys are left out. `/v1/config` lists them.
     let mut explicit: BTreeMap<_, _> =
         settings.config.explicit().filter(|(name, _)| !name.starts_with("minikafka.")).collect();
     if let Some(&id) = explicit.get("node.id") {

@@ -71,7 +71,7 @@ fn names(topic: DescribableTopic) -> impl Iterator<Item = (String, i32)> {
     topic.partitions.into_iter().map(move |partition| (topic.topic.clone(), partition))
 }
 
-/// Describes one replica. Returns `None` for an offline replica, whose size is unreliable.
+/// Describes one replica. Returns `None` if it is offline.
 fn partition(hosted: &Partition) -> Option<LogDirPartition> {
     let core = hosted.lock();
     let size = core.replica.log()?.size();

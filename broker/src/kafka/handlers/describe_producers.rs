@@ -27,7 +27,7 @@ pub(crate) fn handle(
         for partition_index in topic.partition_indexes {
             let result = PartitionResult { partition_index, ..PartitionResult::default() };
             let at = view.partition(&key, partition_index);
-            // A repeated partition gets one response, or a small request could cause a huge one.
+            // A repeated partition is described once. Otherwise a small request could cause a huge response.
             if at.is_ok_and(|at| !seen.insert(at)) {
                 continue;
             }

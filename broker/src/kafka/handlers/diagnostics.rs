@@ -32,7 +32,8 @@ pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> 
 
     let result = match cluster_query {
         Some(query) => {
-            // Reading and judging the reports of a large cluster would delay the writes on this thread.
+            // `explain` runs on the blocking pool. Parsing and evaluating the reports of a large cluster
+            // would delay the writes on this network thread.
             let scheduler = explainer.replicas.scheduler.clone();
             let response = scheduler
                 .isolate_while(explainer.query(query, params), move || query == DiagnosticQuery::Explain);

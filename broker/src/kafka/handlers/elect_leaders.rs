@@ -35,6 +35,7 @@ pub(crate) async fn handle(
         let text = format!("Unknown election type {}", request.election_type);
         return error_response(wanted, &(ErrorCode::InvalidRequest, Some(text)));
     }
+
     let command = ElectLeaders {
         unclean: request.election_type == UNCLEAN,
         partitions: wanted.iter().flatten().flat_map(partition_names).collect(),
@@ -73,8 +74,8 @@ pub(crate) async fn handle(
 }
 
 /// Extends an unclean election to the partitions that have a leader, but wait for records that the leader may
-/// lack. The controller does not know of that wait, so the leaders are asked (`waiting_partitions.rs`), and
-/// their answers replace the controller's outcomes in `results`.
+/// lack. The controller does not know of that wait, so this queries the leaders (`waiting_partitions.rs`),
+/// and their results replace the controller's outcomes in `results`.
 ///
 /// `lists_partitions` is whether the request lists its partitions. Only such a request ends their wait.
 async fn add_waiting_partitions(

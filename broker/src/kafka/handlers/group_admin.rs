@@ -17,7 +17,8 @@ use minikafka_wire::share_group_describe::{self, ShareGroupDescribeRequest, Shar
 
 use crate::coordinator::GroupCoordinator;
 
-/// The authorized operations without an authorizer, as a bit set of Kafka's `AclOperation`.
+/// All operations on a group, with one bit for each code of Kafka's `AclOperation`: Read (3), Delete (6),
+/// Describe (8), DescribeConfigs (10) and AlterConfigs (11). An authorizer removes the denied ones later.
 const GROUP_OPERATIONS: i32 = 3400;
 
 /// The first version of DescribeGroups in which a missing group is an error.

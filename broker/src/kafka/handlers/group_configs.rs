@@ -38,13 +38,13 @@ fn group_override<'a>(key: &GroupKey, group: &str, image: &'a Image) -> Option<&
     image.config(ConfigResource::ClusterDefault, &key.stored_name(group))
 }
 
-/// Whether DescribeConfigs lists the key. An internal one must be set for the group.
+/// Whether DescribeConfigs lists the key. An internal key is listed only if it is set for the group.
 pub(super) fn is_listed(key: &GroupKey, group: &str, image: &Image) -> bool {
     broker_key(key.default).is_none_or(|default| default.is_described())
         || group_override(key, group, image).is_some()
 }
 
-/// Returns the default of a key that has no broker key.
+/// Describes the built-in default of a group key, for keys whose default does not come from a broker key.
 pub(super) fn built_in(key: &GroupKey, with_synonyms: bool) -> ConfigEntry {
     let name = key.name.to_owned();
     let value = Some(key.default.to_owned());
@@ -93,6 +93,7 @@ pub(super) fn translate(
     if group.len() > i16::MAX as usize {
         return Err((ErrorCode::InvalidGroupId, None));
     }
+
     let set = || changes.iter().filter(|it| it.operation() == ConfigOperation::Set);
     if let Some(unknown) = set().find(|it| GroupKey::ALL.iter().all(|key| key.name != it.key)) {
         return Err(invalid(format!("Unknown group config name: {}", unknown.key)));
@@ -147,7 +148,7 @@ fn parse_number(key: &GroupKey, text: &str, config: &Resolved) -> Result<i64, St
     let invalid = |reason: &str| format!("Invalid value {text} for configuration {name}: {reason}");
     let value = i64::from(text.parse::<i32>().map_err(|_| invalid("Not a number of type INT"))?);
 
-    // The key has the same fixed minimum as its default.
+    // The fixed minimum of the broker key that supplies the default also applies to the group key.
     if let Some(Check::AtLeast(least) | Check::Between(least, _)) = broker_key(key.default).map(|it| it.check)
         && value < least
     {

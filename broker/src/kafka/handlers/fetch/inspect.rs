@@ -30,7 +30,7 @@ const NO_REPLICA: i32 = -1;
 
 /// The partitions of one request, in its order.
 pub(super) struct Partitions {
-    /// Tells which partitions have changed, also since the connection's previous request.
+    /// Tracks which partitions have changed, including changes since the connection's previous request.
     pub(super) watched: WatchedPartitions,
     /// The state of each partition. Change it only through [`Partitions::set`], which maintains `bytes`.
     pub(super) states: Vec<State>,
@@ -68,8 +68,8 @@ pub(super) struct Readable {
     pub(super) bytes: u64,
     /// The size of its records if they are recent, so that reading them should not wait for the disk.
     pub(super) recent_size: Option<usize>,
-    /// A partition with a slow disk is read in the background, and this is what that has returned so far. It
-    /// is kept here, because the reads of other partitions may evict it from the replica manager.
+    /// What a background read has returned so far, for a partition with a slow disk. It is kept here, because
+    /// the reads of other partitions may evict it from the replica manager.
     pub(super) read_in_background: Option<ReadResult>,
 }
 
@@ -129,8 +129,8 @@ impl Partitions {
         self.states[index] = state;
     }
 
-    /// Inspects the partitions that have changed. With new metadata it inspects all, because an ACL or a
-    /// topic may be gone.
+    /// Inspects the partitions that have changed. If the metadata has changed, it inspects all partitions,
+    /// because an ACL or a topic may have been deleted.
     pub(super) fn inspect_changed(&mut self, fetch: &Fetch) {
         let changed = self.watched.take_changed();
         let image = fetch.handler.metadata.image();
@@ -190,8 +190,8 @@ impl Partitions {
             }));
         }
 
-        // Skip a partition that has not changed since the same fetch found it idle. A fetch with a replica id
-        // cannot do so, because the id must be checked against the current replica assignment.
+        // Skip a partition that has not changed since an identical fetch found it idle. A fetch with a
+        // replica id never skips, because the id must be checked against the current replica assignment.
         if fetch.follower.is_none()
             && let Some(offsets) = self.watched.still_idle(index, &request)
         {
@@ -271,8 +271,8 @@ impl Partitions {
         }
     }
 
-    /// Returns the responses in the request's order. `reads` has those of the readable partitions, by index.
-    /// An idle partition is left out if its session has sent the same offsets before.
+    /// Returns the responses in the request's order. `reads` has the responses of the readable partitions, by
+    /// index. An idle partition is left out if its session has sent the same offsets before.
     pub(super) fn into_responses(
         self,
         fetch: &Fetch,

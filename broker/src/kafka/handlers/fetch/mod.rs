@@ -9,8 +9,8 @@
 //! 5. `response.rs` applies the client's quota, and leaves out what the session has sent already.
 //!    Without a session, every response lists every partition, even the idle ones.
 //!
-//! Followers replicate over gRPC. A Fetch with a replica id is served too, but counts as no follower's
-//! progress.
+//! Followers replicate over gRPC. A Fetch with a replica id is served too, but does not advance that
+//! follower's position on the leader.
 
 mod inspect;
 mod read;
@@ -43,7 +43,7 @@ use response::failed_request;
 const REPLICA_STATE: i16 = 15;
 /// Upper limit on `max_wait_ms`.
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
-/// The time that is added to `max_wait_ms`, because a client rounds that down from its own deadline.
+/// Added to `max_wait_ms`, because a client rounds down when it computes that value from its own deadline.
 const WAIT_ROUNDING: Duration = Duration::from_millis(1);
 
 /// Reads the partitions, waiting up to `max_wait_ms` for `min_bytes`.
@@ -72,7 +72,7 @@ pub(crate) fn handle(
         return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
 
-    // A nearby librdkafka is faster with smaller responses, unless its other limits need a large one.
+    // A nearby librdkafka is faster with smaller responses (`fetch_size.rs`).
     request.max_bytes = client.link.max_bytes(request.max_bytes, || {
         let partition_limits = context.wanted().iter().map(|wanted| wanted.params.partition_max_bytes);
         request.min_bytes.saturating_add(partition_limits.max().unwrap_or(0))

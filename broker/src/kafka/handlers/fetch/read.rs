@@ -1,5 +1,5 @@
-//! Reads the partitions that have records. Only a small read near the log end stays on the network thread.
-//! Any other would delay the writes of that thread's other connections.
+//! Reads the partitions that have records. Only a small read near the log end stays on the network thread. A
+//! larger or older read would delay the writes of that thread's other connections.
 //!
 //! Besides the request's own limits, a response is limited to its *share* of the broker's memory budget for
 //! unsent responses (`response_budget.rs`). If the share is below the request's `max_bytes`, the last
@@ -31,8 +31,8 @@ pub(super) struct Reads<'a> {
     /// Whether the partitions were read in the connection's order instead of the request's.
     pub(super) is_reordered: bool,
     /// The partitions that returned records, and so move to the back of the read order. A partition that the
-    /// budget cut short is listed only if it was the first with records. Any other got just the leftover
-    /// bytes.
+    /// budget cut short is listed only if it was the first with records, because a later one got only the
+    /// leftover bytes.
     pub(super) served: Vec<TopicPartition>,
     /// Counts the records against the budget until it is dropped.
     reservation: Reservation<'a>,

@@ -43,7 +43,7 @@ pub(crate) struct FetchHandler {
     pub(crate) rack_aware: bool,
 }
 
-/// A request with all that it needs while it waits.
+/// A Fetch request, with everything needed to serve it after a wait.
 pub(super) struct Fetch {
     pub(super) responder: Responder,
     pub(super) listener: Arc<str>,
@@ -57,7 +57,7 @@ pub(super) struct Fetch {
     pub(super) throttler: Option<Arc<Throttler>>,
     /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     pub(super) follower: Option<BrokerId>,
-    /// Whether it has waited for records, which means that the replicas have accepted it before.
+    /// Whether the fetch has waited for records. If so, the replicas have already accepted it once.
     pub(super) has_waited: bool,
     /// The order in which partitions are read when the response budget may not have space for all of them.
     pub(super) read_order: ReadOrderOfConnection,
@@ -74,7 +74,7 @@ impl Fetch {
         self.min_bytes().min(self.handler.budget.share(self.min_bytes()))
     }
 
-    /// The isolation level, which a fetch with a replica id cannot choose.
+    /// Returns the isolation level. A fetch with a replica id always reads uncommitted.
     pub(super) fn isolation(&self) -> Isolation {
         match (self.request.isolation_level, self.follower) {
             (READ_COMMITTED, None) => Isolation::ReadCommitted,
@@ -82,7 +82,8 @@ impl Fetch {
         }
     }
 
-    /// The read of one partition, within its own limit and `limit`, which is what the response still allows.
+    /// Builds the read of one partition. Its size is capped by `partition_max_bytes` and by `limit`, the
+    /// space that is left in the response.
     pub(super) fn read_request(
         &self,
         at: TopicPartition,
@@ -107,7 +108,7 @@ impl Fetch {
     }
 
     /// Counts one read in the topic's metrics for each partition that exists and is authorized. `is_resolved`
-    /// says that for each partition, in order. Call it once for a request, however often that is woken.
+    /// yields that flag for each partition, in order. Call this once per request, not at every wake-up.
     pub(super) fn count_reads(&self, mut is_resolved: impl Iterator<Item = bool>) {
         let view = ClusterView { image: &self.handler.metadata.load(), listener: &self.listener };
         let hosted = |wanted: &RequestedPartition| {
@@ -139,7 +140,7 @@ impl Fetch {
         if self.handler.replicas.has_led_since(request.at, requested) { Some(request) } else { None }
     }
 
-    /// The follower in the consumer's rack that it should read from, if any.
+    /// Returns the follower in the consumer's rack to which the consumer should be redirected, if any.
     pub(super) fn preferred_replica(
         &self,
         view: &ClusterView<'_>,

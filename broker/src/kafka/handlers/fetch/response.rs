@@ -45,8 +45,8 @@ impl Fetch {
                 let mut response = self.without_records(LogOffsets::new(bounds, last_stable));
                 if has_lost_tail {
                     // Committed records may be missing at the end of this log, so the real offsets are
-                    // unknown. A consumer that reached the local ones would report no lag, or the partition's
-                    // end.
+                    // unknown. Given the local offsets, a consumer would wrongly report no lag, or the end of
+                    // the partition.
                     response.high_watermark = UNKNOWN_OFFSET;
                     response.last_stable_offset = UNKNOWN_OFFSET;
                 }
