@@ -17,7 +17,7 @@ use crate::settings::BrokerSettings;
 /// connection and a few clients.
 const SPARE_DESCRIPTORS: usize = 32;
 /// The disk space that is held back in case the disk fills up: enough for the checkpoints of a few hundred
-/// replicas. The log manager scales it up for more.
+/// replicas. The log manager reserves more space if there are more replicas.
 const RESERVE_BYTES: u64 = 128 << 10;
 /// How often the unused indexes of closed segments are dropped from memory. A consumer that is reading such a
 /// segment fetches again well within this time.
@@ -26,7 +26,7 @@ const INDEX_EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// The log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// It cannot be created.
+    /// The directory cannot be created.
     #[error("cannot create the data directory {} (log.dirs): {source}", path.display())]
     Make {
         /// The directory.
@@ -34,16 +34,16 @@ pub enum StoreError {
         /// The operating system's error.
         source: std::io::Error,
     },
-    /// Another process holds its lock.
+    /// Another process holds the directory's lock.
     #[error("{0} (log.dirs)")]
     Locked(#[from] DirLockError),
-    /// It belongs to another node or cluster, or is damaged.
+    /// The directory belongs to another node or cluster, or is damaged.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// A file in it cannot be read or written.
+    /// A file in the directory cannot be read or written.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// It is new, and the configuration has no cluster id to format it with.
+    /// The directory is new, and the configuration has no cluster id to format it with.
     #[error(
         "{} is not formatted and no cluster id is configured: set minikafka.cluster.id (or CLUSTER_ID)",
         path.display()
@@ -63,6 +63,7 @@ pub(crate) fn open<H: Clone>(
     let path = settings.log_dir.as_path();
     std::fs::create_dir_all(path).map_err(|source| StoreError::Make { path: path.to_owned(), source })?;
     let lock = if settings.take_lock { Some(DirLock::take(path)?) } else { None };
+
     let expected = settings.cluster_id.clone().map(ClusterId);
     if LogDirectory::read_meta(&OsDisk, path)?.is_none() {
         let cluster = expected.clone().ok_or_else(|| StoreError::NoCluster { path: path.to_owned() })?;
@@ -72,6 +73,7 @@ pub(crate) fn open<H: Clone>(
         let directory = DirectoryId(id.unwrap_or_default());
         LogDirectory::format(&OsDisk, path, &MetaProperties { cluster, node: settings.id.0, directory })?;
     }
+
     // The logs may use half of the file descriptors. The other half is left for connections.
     let disk = Arc::new(DescriptorCache::new(platform::open_file_limit() / 2).monitored(io));
     let disk = settings.fault_table.disk(disk, path, settings.faults);

@@ -21,7 +21,7 @@ use crate::replica_manager::ReplicaManager;
 
 /// A tick that takes this long is assumed to be blocked on the disk, and another one is started in parallel.
 const SLOW_TICK: Duration = Duration::from_millis(500);
-/// With this many ticks waiting for the disk, no further one is started beside them.
+/// The most ticks that may be blocked on the disk while another one is started.
 const MAX_BLOCKED_TICKS: usize = 16;
 /// While any tick is blocked, a new one runs at least this often, to pick up the work that the blocked one
 /// has not reached.
@@ -134,8 +134,8 @@ impl LogMaintenance {
         std::future::pending::<()>().await;
     }
 
-    /// Returns a thread's work: to repeat `step` until it finds nothing to do, or the broker stops. Nothing
-    /// is lost by stopping, because closing a log syncs it, and the next start removes leftover files.
+    /// Returns a closure that repeats `step` until it finds nothing to do, or the broker stops. Nothing is
+    /// lost by stopping, because closing a log syncs it, and the next start removes leftover files.
     fn worker(&self, stop: &Shutdown, step: fn(&Logs, &ReplicaManager) -> bool) -> impl FnOnce() + use<> {
         let this = self.clone();
         let stop = stop.clone();

@@ -96,7 +96,7 @@ impl MetadataCache {
     }
 
     /// Waits up to a second until Metadata responses name a leader for each partition, given as a topic and
-    /// an index. Right after an election, this broker may not have received its result yet.
+    /// an index. Right after an election, this broker may not know the new leader yet.
     pub(crate) async fn until_led(&self, partitions: &[(String, i32)]) {
         const LIMIT: Duration = Duration::from_secs(1);
 

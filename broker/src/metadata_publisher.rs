@@ -47,8 +47,8 @@ impl MetadataPublisher {
     ) -> Result<(), MetadataWentBack> {
         self.metadata.update(&image);
 
-        // Replaced replicas are suspended first. Otherwise a hung follower would learn of its new epoch,
-        // fetch, and join the ISR again.
+        // First suspend the hung replicas that the controller has replaced. Otherwise a hung follower would
+        // learn of its new epoch, fetch, and join the ISR again.
         self.replicas.suspend_replaced(self.settings.id);
 
         let overrides = |resource| image.configs(resource).map(|values| &**values);
@@ -98,7 +98,7 @@ impl MetadataPublisher {
         self.replicas.fetcher_updates.put_threads(usize::try_from(threads).unwrap_or(1).max(1));
     }
 
-    /// Gives both replication throttles their rates and their throttled replicas.
+    /// Sets the rate and the throttled replicas of the leader and follower replication throttles.
     fn configure_throttles(&self, image: &Image, dynamic: Dynamic<'_>) {
         let ReplicaManager { leader_throttle, follower_throttle, .. } = &*self.replicas;
         let now = self.replicas.now().mono;

@@ -49,7 +49,7 @@ pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
     /// The counters of the partition's topic.
     pub(crate) traffic: Arc<TopicMetrics>,
-    /// How many connections and requests watch it for new records.
+    /// How many connections and requests watch the partition for new records.
     pub(crate) watchers: AtomicUsize,
     /// Metadata changes that arrived during a stall.
     pub(crate) updates: JobQueue,
@@ -89,7 +89,8 @@ pub(crate) struct LockedReplica {
 
 pub(crate) type ReplicaGuard<'a> = MutexGuard<'a, LockedReplica>;
 
-/// The replica after its last input. It can be read without the replica's lock.
+/// A copy of the replica's state after its last *input*, which is any call into its state machine. It can be
+/// read without the replica's lock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Summary {
     pub(crate) leader: Option<(BrokerId, LeaderEpoch)>,
@@ -100,9 +101,9 @@ pub(crate) struct Summary {
     pub(crate) last_stable: Option<Offset>,
     /// Whether committed records may be missing at the end of the log. See [`Replica::has_lost_tail`].
     pub(crate) has_lost_tail: bool,
-    /// Whether it has a log whose files may be changed.
+    /// Whether the replica has a log whose files may be changed.
     pub(crate) is_writable: bool,
-    /// Whether it leads, and may write or soon will.
+    /// Whether the replica leads, and its log is writable or is expected to become so.
     pub(crate) expects_writes: bool,
 }
 
@@ -130,7 +131,7 @@ pub(crate) struct WriteAudit {
 }
 
 impl WriteAudit {
-    /// Notes that the replica has made a write wait.
+    /// Records that the replica has made a write wait.
     pub(crate) fn record_waiting(&self, ticket: Ticket) {
         if cfg!(debug_assertions) {
             self.waiting.lock().insert(ticket);
@@ -246,8 +247,8 @@ impl Partition {
         guard
     }
 
-    /// Whether so many threads wait for the lock that no further request should. Otherwise the clients of one
-    /// slow file could occupy all threads.
+    /// Whether so many threads are blocked on the lock that further requests must wait without a thread.
+    /// Otherwise the clients of one slow file could occupy all threads.
     pub(crate) fn is_crowded(&self) -> bool {
         self.waiting_threads.load(Ordering::Relaxed) >= MAX_WAITING_THREADS
     }
@@ -290,7 +291,7 @@ impl Partition {
 
     /// Locks the stand-in. Returns `None` unless the partition is suspended.
     fn stand_in(&self) -> Option<ReplicaGuard<'_>> {
-        // Under the lock, so that `try_resume` cannot end the suspension in between.
+        // Check under the lock, so that `try_resume` cannot end the suspension in between.
         let stand_in = self.stand_in.lock();
         if self.is_suspended() { Some(stand_in) } else { None }
     }
@@ -322,7 +323,8 @@ impl Partition {
         }
     }
 
-    /// Sends requests to `stand_in`. Returns false if the partition was suspended already.
+    /// Suspends the partition, so that requests go to `stand_in`. Returns false if the partition was
+    /// suspended already.
     pub(crate) fn suspend(&self, stand_in: Replica) -> bool {
         let mut locked = self.stand_in.lock();
         locked.replica = stand_in;

@@ -1,7 +1,7 @@
-//! Limits the requests in which each small item causes much more work or memory.
+//! Limits the number of items in a request, for the APIs in which a small item costs much work or memory.
 //!
 //! A partition takes four bytes in a request, but needs a lookup and an entry in the response. So the limit
-//! on a request's size is not enough. `Call::read_limited` applies this one before the handler runs.
+//! on a request's size is not enough. `Call::read_limited` applies the item limit before the handler runs.
 
 use minikafka_wire::{self as wire, Request};
 
@@ -9,7 +9,7 @@ use super::reply::CloseReason;
 
 /// The most items in one request.
 const MAX_ITEMS: usize = 200_000;
-/// How much more memory than its frame any decoded request may take: about a million items.
+/// How much memory a decoded request may use beyond the size of its frame: enough for about a million items.
 pub(super) const MAX_DECODED_OVERHEAD: usize = 64 << 20;
 
 /// A request whose number of items is limited.
@@ -30,9 +30,9 @@ pub(super) fn limited<R: Items>(request: R) -> Result<R, CloseReason> {
     }
 }
 
-/// Counts the items under one name, and at least one. The name is copied or compared for each item, so they
-/// count once more for every 256 bytes of it. For example, 10 partitions count as 10 under any valid topic
-/// name, and as 30 under a name of 600 bytes.
+/// Counts the items under one name, or 1 if there are none. The name is copied or compared for each item, so
+/// each item counts once more for every 256 bytes of the name. For example, 10 partitions count as 10 under
+/// any valid topic name, and as 30 under a name of 600 bytes.
 pub(super) fn weight(name: &str, items: usize) -> usize {
     items.max(1).saturating_mul(1 + name.len() / 256)
 }

@@ -31,7 +31,7 @@ use crate::settings::ListenerSettings;
 
 /// How many pairs of client host and reason a listener warns about in one period of its [`WarningLimiter`].
 const MAX_LOGGED_FAILURES: usize = 256;
-/// How often it warns about each pair.
+/// How many times a listener warns about each pair in that period.
 const MAX_LOGGED_REPEATS: usize = 5;
 
 /// A listener that is bound but does not accept connections yet.
@@ -99,8 +99,8 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
     let scheduler = &acceptor.dispatch.replicas.scheduler;
     // Dropping the set closes the connections.
     let mut connections = JoinSet::new();
-    // Set while the controller orders this broker to refuse clients. It does so if an older cluster with the
-    // same id claims it as a voter, which suggests that this cluster was founded by mistake.
+    // Set while the controller orders this broker to refuse clients. That happens if an older cluster with
+    // the same id claims the controller as a voter, which suggests that this cluster was created by mistake.
     let mut suspension = acceptor.dispatch.gate.suspension();
 
     loop {
@@ -254,7 +254,7 @@ impl Acceptor {
     }
 }
 
-/// The kind of refusal to record for `explain`, or `None` if the connection's end is not one. A secured
+/// The kind of refusal to record for `explain`, or `None` if the connection was not refused. A secured
 /// listener records failed handshakes itself.
 fn refusal_kind(end: &ConnectionEnd) -> Option<ClientRefusal> {
     // A controller that does not know which listener is the inter-broker one tries gRPC on each. The start of

@@ -38,13 +38,13 @@ const MAX_INLINE_BYTES: usize = 64 << 10;
 /// The largest Produce request that is handled on a network thread. Its records need no decoding, so the
 /// limit can exceed the clients' default `max.request.size`.
 const MAX_INLINE_PRODUCE_BYTES: usize = 2 << 20;
-/// A request above this size takes so long that it must not queue with the others.
+/// A request above this size takes so long that it must not share a queue with smaller requests.
 const LARGE_REQUEST_BYTES: usize = 2 << 20;
 /// The most partitions in a cluster whose Metadata responses are built on a network thread.
 const MAX_INLINE_METADATA_PARTITIONS: usize = 5000;
 /// If no read gets a worker for this long, all workers are assumed to wait for files that are slow or hang.
 const MAX_READ_QUEUE_STALL: Duration = Duration::from_millis(100);
-/// A read that takes this long is large or has waited for the disk. More like it are expected for a while.
+/// A read that takes this long is large or has waited for the disk. More such reads are likely to follow.
 const LONG_READ: Duration = Duration::from_millis(1);
 /// How long a connection stays on the blocking pool after a long read.
 const STAY_ON_POOL_FOR: Duration = Duration::from_millis(200);
@@ -122,7 +122,7 @@ fn is_routine(key: ApiKey) -> bool {
     )
 }
 
-/// Limits how much work of each kind runs at once, and with that its memory.
+/// Limits how much work of each kind runs at once, which also bounds its memory.
 #[derive(Debug)]
 pub(crate) struct Workers {
     /// Indexed by [`Work`].
@@ -214,8 +214,8 @@ impl Offload {
         needs_pool
     }
 
-    /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything
-    /// else.
+    /// Waits for a worker, and moves the connection's task to the blocking pool. Drop the permit before
+    /// waiting for anything else.
     pub(super) async fn start(&self, work: Work) -> (Offloaded, SemaphorePermit<'_>) {
         let permit =
             self.0.workers.permits[work as usize].acquire().await.expect("the semaphore is never closed");
@@ -232,8 +232,8 @@ impl Offload {
         result
     }
 
-    /// Runs reads whose size is not known before. If they take long, the following ones leave the network
-    /// thread.
+    /// Runs reads whose size is not known in advance, on the current thread. If they take long, the
+    /// connection moves to the blocking pool for its next reads.
     pub(super) async fn run_reads<T>(&self, reads: impl FnOnce() -> T) -> T {
         let is_on_pool = self.0.is_on_pool.load(Ordering::Relaxed);
         let _permit = if is_on_pool { self.0.workers.acquire_for_read().await } else { None };
@@ -255,8 +255,8 @@ impl Offload {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
 
-        // One yield may not be enough: the thread changes only between two polls of the connection, and one
-        // of those may poll this future several times.
+        // One yield may not be enough: the thread changes only between two polls of the connection, and a
+        // single poll of the connection may poll this future several times.
         while !self.0.is_on_pool.load(Ordering::Relaxed) {
             tokio::task::yield_now().await;
         }

@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 
-/// The positions of the fields in a batch.
+/// The byte positions of the length, magic and attributes fields in a batch.
 const LENGTH_AT: usize = 8;
 const MAGIC_AT: usize = 16;
 const ATTRIBUTES_AT: usize = 21;
@@ -24,7 +24,7 @@ const HEADER: usize = 61;
 /// The magic byte of a v2 batch, which is the newest format.
 const MAGIC_V2: u8 = 2;
 
-/// The parts of the attributes.
+/// The bits of the attributes that hold the codec and the transactional flag.
 const CODEC_MASK: i16 = 0x07;
 const TRANSACTIONAL_FLAG: i16 = 0x10;
 /// The highest codec that Kafka defines.
@@ -48,17 +48,16 @@ pub(crate) enum Payload {
 pub(crate) struct Attributes(i16);
 
 impl Attributes {
-    /// Part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub(crate) fn is_transactional(self) -> bool {
         self.0 & TRANSACTIONAL_FLAG != 0
     }
 
-    /// The compression type is undefined.
+    /// Whether the batch names a codec that Kafka does not define.
     pub(crate) fn is_unknown_codec(self) -> bool {
         self.0 & CODEC_MASK > ZSTD
     }
 
-    /// Compressed with zstd.
     pub(crate) fn is_zstd(self) -> bool {
         self.0 & CODEC_MASK == ZSTD
     }
@@ -70,10 +69,10 @@ struct CompleteBatch {
     magic: u8,
 }
 
-/// Finds the batch at the start of `bytes`. Returns `None` if they end before it does.
+/// Finds the batch at the start of `bytes`. Returns `None` if the batch is incomplete.
 ///
 /// # Errors
-/// Kafka's message for an impossible length or magic byte.
+/// Returns Kafka's error message if the length or the magic byte is invalid.
 fn first_batch(bytes: &[u8]) -> Result<Option<CompleteBatch>, String> {
     let length_field = bytes.get(LENGTH_AT..OVERHEAD).and_then(|field| field.try_into().ok());
     let Some(length) = length_field.map(i32::from_be_bytes) else { return Ok(None) };

@@ -49,7 +49,7 @@ impl Turn {
         .await;
     }
 
-    /// Notes whether a retry of the latest write would be stored as a duplicate. The response writer passes
+    /// Records whether a retry of the latest write would be stored as a duplicate. The response writer passes
     /// this to the write window, which then lets fewer writes be in flight at once.
     pub(crate) fn set_risks_duplicates(&self, risks_duplicates: bool) {
         self.0.risks_duplicates.store(risks_duplicates, Ordering::Relaxed);

@@ -19,7 +19,7 @@ pub(crate) type ReadOrderOfConnection = Arc<Mutex<ReadOrder>>;
 /// Remembers when each partition was last served.
 #[derive(Debug, Default)]
 pub(crate) struct ReadOrder {
-    /// The number of the last recorded response in which each partition had its turn.
+    /// For each partition, the number of the last response that served it.
     last_served: HashMap<TopicPartition, u64>,
     /// How many responses have been recorded.
     responses: u64,
@@ -33,17 +33,18 @@ impl ReadOrder {
     pub(crate) fn sort<T>(&self, reads: &mut [T], partition: impl Fn(&T) -> TopicPartition) {
         if reads.len() > 1 {
             reads.rotate_left(rand::rng().random_range(0..reads.len()));
-            // The sort is stable, and `None` comes first: a partition that has never had a turn.
+            // The sort is stable, and `None` comes first: a partition that has never been served.
             reads.sort_by_cached_key(|read| self.last_served.get(&partition(read)).copied());
         }
     }
 
-    /// Notes the partitions that had their turn in a response.
+    /// Records the partitions that a response has served.
     pub(crate) fn record(&mut self, served: &[TopicPartition], is_hosted: impl Fn(TopicPartition) -> bool) {
         self.responses += 1;
         self.last_served.extend(served.iter().map(|at| (*at, self.responses)));
 
-        // Waiting until the table has doubled keeps the cost per partition constant.
+        // Remove the partitions that are no longer hosted. Doing so only when the table has doubled keeps the
+        // cost per partition constant.
         if self.last_served.len() > 2 * self.len_after_sweep {
             self.last_served.retain(|at, _| is_hosted(*at));
             self.len_after_sweep = self.last_served.len();

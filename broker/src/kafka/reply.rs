@@ -14,7 +14,7 @@ pub(crate) enum Reply {
     Now(Frame),
     /// The synchronous part is done and the request is waiting. Responses are still sent in request order.
     Later(Pin<Box<dyn Future<Output = Result<Frame, CloseReason>> + Send>>),
-    /// The synchronous part is not done: it must wait before it can go on, for example to append. The
+    /// The handler must wait before it can finish its synchronous part, for example before it can append. The
     /// connection starts no other request until this future has completed.
     Deferred(Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>),
     /// The client expects no response (Produce with acks=0).
@@ -40,7 +40,8 @@ pub(crate) enum CloseReason {
     /// The request cannot be decoded.
     #[error("{0}")]
     Malformed(String),
-    /// The API key or version is unsupported. Kafka closes the connection too.
+    /// The API key or version is unsupported, in which case Kafka closes the connection too, or the request
+    /// has too many items (see `item_limit.rs`).
     #[error("{0}")]
     NotServed(String),
     /// A Produce with acks=0 failed, and closing is the only way to signal that.
@@ -49,13 +50,13 @@ pub(crate) enum CloseReason {
     /// A TLS or SASL handshake failed, or the session has ended.
     #[error("authentication on listener {listener} failed: {reason}")]
     Unauthenticated { listener: String, reason: String },
-    /// The client has authenticated, but got no slot while it waited.
+    /// The client has authenticated, but got no slot under `max.connections` while it waited.
     #[error("max.connections ({0}) is reached")]
     TooManyConnections(usize),
     /// A Metadata response would list no broker.
     #[error("every broker is fenced, so there is no metadata to send")]
     NoBrokers,
-    /// A fault injection rule closed it.
+    /// A fault injection rule closed the connection.
     #[error("injected fault")]
     Injected,
     /// The response cannot be encoded.

@@ -17,8 +17,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The limit on the unsent bytes of all connections together. Only [`MIN_SHARE`] and a first batch go beyond
-/// it.
+/// The limit on the unsent bytes of all connections together. It can be exceeded only by [`MIN_SHARE`], and
+/// by the first batch of a response.
 const BUDGET: usize = 256 << 20;
 /// A response may take the free bytes divided by this. On an idle broker that is 64 MiB, and so exceeds the
 /// default `fetch.max.bytes`, which a consumer on a long link needs.
@@ -38,7 +38,7 @@ pub(crate) struct ResponseBudget {
     unsent: Arc<AtomicUsize>,
 }
 
-/// The record bytes that a response may have while the others hold `unsent`.
+/// Returns the record bytes that a response may have while other responses hold `unsent` bytes.
 fn share(unsent: usize, min_bytes: usize) -> usize {
     let free = BUDGET.saturating_sub(unsent);
     // Only whole batches are sent, so reaching `min_bytes` takes up to one batch more.
@@ -47,7 +47,7 @@ fn share(unsent: usize, min_bytes: usize) -> usize {
 }
 
 impl ResponseBudget {
-    /// Counts in `unsent`, which the metrics read.
+    /// Creates a budget that keeps its count in `unsent`, which the metrics read.
     pub(crate) fn new(unsent: Arc<AtomicUsize>) -> ResponseBudget {
         ResponseBudget { unsent }
     }
@@ -80,7 +80,7 @@ impl ResponseBudget {
         buffered < MIN_CONNECTION_BYTES || buffered < limit()
     }
 
-    /// Starts the reads of one response.
+    /// Creates an empty reservation for the reads of one response.
     pub(super) fn reservation(&self, min_bytes: usize) -> Reservation<'_> {
         Reservation { budget: self, min_bytes, kept: 0, counted: 0 }
     }
@@ -94,13 +94,13 @@ pub(super) struct Reservation<'a> {
     min_bytes: usize,
     /// The record bytes that the response has so far.
     kept: usize,
-    /// What it has added to the budget's count: `kept`, and the limit of the current read.
+    /// The bytes that this reservation counts in the budget: `kept`, plus the limit of the current read.
     counted: usize,
 }
 
 impl Reservation<'_> {
-    /// Reserves up to `wanted` bytes for the next read, and returns how many. All reads of a response have
-    /// one share together. What an earlier read has reserved and not kept is released.
+    /// Reserves up to `wanted` bytes for the next read, and returns how many. All reads of a response
+    /// together get one share. Bytes that an earlier read reserved but did not keep are released.
     pub(super) fn reserve(&mut self, wanted: usize) -> usize {
         let mut granted = 0;
         let _always_updated =

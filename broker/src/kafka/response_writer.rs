@@ -1,5 +1,5 @@
-//! Writes the responses of one connection in request order. Those that are ready together share a system
-//! call.
+//! Writes the responses of one connection in request order. Responses that are ready at the same time share
+//! one system call.
 //!
 //! ```text
 //! push ──► queue ── gather ──► writing ── poll_flush ──► socket ──► finish_sent
@@ -37,7 +37,7 @@ const GATHER_BYTES: usize = 4 << 10;
 
 /// A request that the connection has admitted and not yet responded to.
 pub(super) struct InFlight<'a> {
-    /// How many requests arrived before it. A correlation id would not do, because the client chooses that.
+    /// How many requests arrived before this one. A correlation id would not do, because the client picks it.
     pub(super) number: u64,
     /// Whether it is a Produce request, and so has a place in the write window.
     pub(super) is_write: bool,
@@ -70,7 +70,7 @@ struct Outgoing<'a> {
 /// waits in one of its methods.
 pub(super) struct ResponseWriter<'a, W> {
     socket: W,
-    /// Closed while the broker must not respond, as when another process may have replaced it.
+    /// Closed while the broker must not respond, for example when another process may have replaced it.
     gate: &'a ResponseGate,
     /// The wait for a closed gate, which is kept from one poll to the next.
     gate_opened: Option<BoxFuture<'a, ()>>,
@@ -132,7 +132,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         self.queue.push_back((response, request));
         self.turn.response_queued();
 
-        // The Produce handler has noted whether the client's retries would be stored as duplicates. If so,
+        // The Produce handler has recorded whether the client's retries would be stored as duplicates. If so,
         // the write window lets fewer writes be in flight at once.
         self.writes.risks_duplicates = self.turn.risks_duplicates();
     }
@@ -182,7 +182,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         .await
     }
 
-    /// Whether another request may start, after `started` ones whose responses are not queued yet.
+    /// Whether another request may start. `started` counts the started requests with no queued response yet.
     pub(super) fn has_capacity(&self, started: usize) -> bool {
         self.queue.len() + started < MAX_IN_FLIGHT && self.budget.admits_request(self.buffered)
     }
@@ -225,7 +225,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         self.budget.add(bytes);
     }
 
-    /// Writes all that it can. It is ready only when the connection ends.
+    /// Writes as many responses as it can. Returns `Ready` only when the connection ends.
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<WriteEnd> {
         loop {
             if self.writing.is_empty() {
@@ -295,7 +295,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             self.gathered.append(frame);
         }
 
-        // In the request metrics, the time of waiting ends here and that of sending begins.
+        // In the request metrics, the remote time ends here and the response send time begins.
         if !self.writing.is_empty() {
             let now = Instant::now();
             for response in &mut self.writing {

@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 use crate::replica_manager::{Inspection, LogOffsets, PartitionWatcher, ReadRequest, ReplicaManager};
 
-/// Holds a connection's watched partitions between its requests. A request that overlaps another finds it
-/// empty.
+/// Holds a connection's watched partitions between its requests. It is empty while a request uses them, so an
+/// overlapping request starts afresh.
 pub(crate) type WatchedByConnection = Arc<Mutex<Option<WatchedPartitions>>>;
 
 /// A connection's entries are discarded when it has more than twice as many as the request has partitions,
@@ -35,7 +35,7 @@ pub(crate) struct WatchedPartitions {
     entries: Vec<Entry>,
     /// The position of each partition in `entries`.
     positions: HashMap<TopicPartition, usize>,
-    /// The position after that of the entry that was used last.
+    /// The position of the entry to try first: the one after the last entry used.
     next_position: usize,
     /// The number of the current request.
     request: u64,
@@ -48,7 +48,7 @@ struct Entry {
     request: u64,
     /// The partition's index in that request.
     index: usize,
-    /// The fetch that found nothing, and the offsets that it got. A change of the partition clears it.
+    /// The fetch that found nothing, and the offsets that it got. Cleared when the partition changes.
     idle: Option<(IdleFetch, LogOffsets)>,
 }
 
@@ -113,7 +113,7 @@ impl WatchedPartitions {
         Some(entry)
     }
 
-    /// The offsets of a partition that has not changed since the same fetch found nothing in it.
+    /// Returns the remembered offsets if an identical fetch found nothing and the partition has not changed.
     pub(crate) fn still_idle(&mut self, index: usize, request: &ReadRequest) -> Option<LogOffsets> {
         let entry = self.claim_entry(request.at, index)?;
         let (idle_fetch, offsets) = entry.idle.as_ref()?;

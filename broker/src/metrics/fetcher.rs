@@ -1,7 +1,7 @@
 //! Counters and timings of one fetcher thread.
 //!
-//! Besides the metrics, they let `explain` tell why a follower is behind: a slow disk, a slow link or a
-//! broken one. All times are in microseconds. Points in time are on the monotonic clock, and 0 means "none".
+//! The values feed the metrics, and let `explain` tell why a follower is behind: a slow disk, a slow link or
+//! a broken one. Points in time are microseconds on the monotonic clock, and 0 means "none".
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use crate::faulty_link::Transmissions;
 
 /// How long the duration of the last append stays relevant.
 const APPEND_RELEVANCE_MS: u64 = 30_000;
-/// The most that a connection receives in a second without a response: pings, with the overhead of TLS.
+/// The most bytes per second that pings alone cause on a connection, including the overhead of TLS.
 const PING_BYTES_PER_S: u64 = 80;
 /// A response that takes this much longer than the fetch wait has crossed a slow link.
 const SLOW_RESPONSE: Duration = Duration::from_millis(400);
@@ -32,8 +32,8 @@ pub(crate) struct FetcherMetrics {
     pub(crate) received: Arc<Count>,
     /// The value of `received` when the wait for the current message began.
     received_at_wait_start: AtomicU64,
-    /// The messages that an injected bandwidth limit is holding back. On a really slow link, their bytes
-    /// would trickle into `received`.
+    /// The messages that an injected bandwidth limit is holding back. If the link itself were slow, their
+    /// bytes would trickle into `received`.
     pub(crate) transmissions: Transmissions,
     /// How long the last response took in microseconds, or 0 if it was not slow.
     slow_response_us: AtomicU64,
@@ -49,7 +49,7 @@ pub(crate) struct FetcherMetrics {
     append_ended: AtomicU64,
     /// Whether an injected fault has paused the fetcher.
     stopped: AtomicBool,
-    /// Why the stream was lost or could not be opened, until the next response.
+    /// Why the stream was lost or could not be opened. The next response clears it.
     trouble: Mutex<Option<String>>,
 }
 
@@ -90,7 +90,6 @@ impl FetcherMetrics {
         is_arriving || waited_ms < previous_ms + previous_ms / 2
     }
 
-    /// Records the start of an append.
     pub(crate) fn start_append(&self, now: Mono) {
         self.append_started.store(now.0, Ordering::Relaxed);
     }
@@ -102,7 +101,6 @@ impl FetcherMetrics {
         self.append_ended.store(now.0, Ordering::Relaxed);
     }
 
-    /// Records whether fetching is paused.
     pub(crate) fn set_paused(&self, stopped: bool) {
         self.stopped.store(stopped, Ordering::Relaxed);
     }

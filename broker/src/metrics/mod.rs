@@ -30,14 +30,17 @@ pub(crate) struct BrokerMetrics {
     pub(crate) connections: Arc<AtomicUsize>,
     /// Response bytes that clients have not read yet, over all connections.
     pub(crate) unsent_response_bytes: Arc<AtomicUsize>,
+    /// The fetches that got fewer records than they allowed, because of other unsent responses.
     pub(crate) shortened_fetches: Count,
     /// How long replicas' locks are held.
     pub(crate) lock_hold: Times,
     pub(crate) replication_in: Count,
     pub(crate) replication_out: Count,
-    /// The delayed writes that timed out. The next two count the fetches whose wait expired.
+    /// The delayed writes that timed out.
     pub(crate) produce_expires: Count,
+    /// The consumers' fetches whose wait expired.
     pub(crate) consumer_fetch_expires: Count,
+    /// The followers' fetches whose wait expired.
     pub(crate) follower_fetch_expires: Count,
     isr_shrinks: Count,
     /// How often a leader has held a slow follower out of the ISR.
@@ -46,7 +49,7 @@ pub(crate) struct BrokerMetrics {
     damage_found: Count,
     repairs_completed: Count,
     failed_isr_updates: Count,
-    /// The offsets that truncations have removed.
+    /// How many offsets truncations have removed.
     truncated: Count,
     /// The failed writes, by error.
     failures: Mutex<BTreeMap<ErrorCode, u64>>,
@@ -59,8 +62,7 @@ pub(crate) struct BrokerMetrics {
 
 #[derive(Debug, Default)]
 struct Topics {
-    /// The counters of each topic. A topic that is recreated before the next sweep continues its
-    /// predecessor's.
+    /// The counters of each topic. A topic that is recreated before the next sweep keeps the old counters.
     by_name: BTreeMap<Arc<str>, Arc<TopicMetrics>>,
     /// The size of `by_name` after the last [`Topics::sweep`].
     len_after_sweep: usize,
@@ -88,7 +90,7 @@ pub(crate) struct TopicMetrics {
 }
 
 impl TopicMetrics {
-    /// Counts an append attempt.
+    /// Counts an attempt to append a batch with this many records and bytes.
     pub(crate) fn wrote(&self, produced: &Produced, (records, bytes): (i32, usize)) {
         self.writes.one();
         match produced {

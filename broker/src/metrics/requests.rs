@@ -9,7 +9,6 @@ use minikafka_wire::{APIS, ApiKey};
 /// The times of the requests of one API.
 #[derive(Debug, Default)]
 struct ApiTimes {
-    /// The number of requests.
     requests: Count,
     queue: Times,
     local: Times,

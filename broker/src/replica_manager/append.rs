@@ -62,7 +62,7 @@ impl ValidatedWrite {
     }
 }
 
-/// What metrics and traces need of a [`ValidatedWrite`] after the replica has taken its batch.
+/// The fields of a [`ValidatedWrite`] that are still needed after the replica has taken its batch.
 struct WriteContext {
     ticket: Ticket,
     trace: Option<TraceId>,
@@ -87,17 +87,17 @@ pub(crate) struct DelayedWrite {
     pub(crate) done: oneshot::Receiver<ProduceDone>,
     ticket: Ticket,
     last_offset: Offset,
-    /// Identifies the leadership that appended it. Under a later one, the batch may have been replaced.
+    /// The first epoch of the leadership that appended the batch. A later leadership may have replaced it.
     leader_since: LeaderEpoch,
 }
 
-/// What has become of a write once the replica has seen it.
+/// The result of passing a write to its replica.
 #[derive(Debug)]
 pub(crate) enum AppendResult {
     /// The write has finished.
     Done(WriteOutcome),
     Waiting(DelayedWrite),
-    /// Nothing has happened. Try again in the request's turn, after [`ReplicaManager::until_writable`].
+    /// Nothing was appended. Try again in the request's turn, after [`ReplicaManager::until_writable`].
     Held(Box<ValidatedWrite>),
 }
 
@@ -207,9 +207,9 @@ impl ReplicaManager {
         result
     }
 
-    /// Appends several early batches in order, with one disk write if the replica accepts them all. None of
-    /// them may need a verification guard. The first batch that the replica does not accept is held, and so
-    /// are all after it. Returns one result for each batch.
+    /// Appends several batches in order, with one disk write if the replica accepts them all. None of them
+    /// may need a verification guard. The first batch that the replica does not accept is held, and so are
+    /// all later ones. Returns one result for each batch.
     pub(crate) fn write_all(
         &self,
         hosted: &Arc<Partition>,
@@ -269,8 +269,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Makes a waiting write's deadline provisional, so that it expires early instead of timing out. The
-    /// caller needs this while the same request still has other batches to append.
+    /// Makes a waiting write's deadline provisional, so that it ends with `ExpiredEarly` instead of a
+    /// timeout. The caller needs this while the same request still has other batches to append.
     pub(crate) fn defer_timeout(&self, at: TopicPartition, write: &DelayedWrite) {
         if let Some(hosted) = self.get(at) {
             hosted.lock().replica.mark_early(write.ticket, write.last_offset);
@@ -333,7 +333,7 @@ impl ReplicaManager {
         result
     }
 
-    /// Gives a write its ticket, traces its arrival, and splits it into the replica's input and the rest.
+    /// Gives a write its ticket, traces its arrival, and splits it into the replica's input and its context.
     fn prepare_write(&self, hosted: &Partition, now: Mono, write: ValidatedWrite) -> (Produce, WriteContext) {
         let ValidatedWrite { batch, acks, timeout, is_early, was_held } = write;
         let ticket = self.purgatory.ticket();
@@ -382,8 +382,8 @@ impl ReplicaManager {
         })
     }
 
-    /// Registers a client's write, and starts its timeout unless it is early. As in Kafka, the time of the
-    /// append does not count: a slow disk would otherwise fail each attempt after storing it.
+    /// Enters a client's write in the purgatory, and starts its timeout unless it is early. As in Kafka, the
+    /// time of the append does not count: a slow disk would otherwise fail each attempt after storing it.
     fn add_to_purgatory_with_timeout(
         &self,
         hosted: &Partition,

@@ -1,7 +1,7 @@
 //! Reads a partition with a slow disk in the background, so that a fetch returns its other partitions
 //! meanwhile.
 //!
-//! The result waits for the consumer's next fetch. Merely passing the partition over would starve it.
+//! The result is kept for the consumer's next fetch. Just skipping the partition would starve it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use super::replicas::ReplicaManager;
 use super::slow_reads::SlowRead;
 use crate::partition::Partition;
 
-/// How long a result waits for its consumer.
+/// How long a result is kept for its consumer's next fetch.
 const KEEP_RESULT: Duration = Duration::from_secs(10);
 
 impl ReplicaManager {
-    /// Returns the result of an earlier call's read, with the partition's current offsets. Until there is
-    /// one, it returns no records.
+    /// Returns the result of the read that an earlier call started, with the partition's current offsets.
+    /// Until that read has finished, this returns no records.
     pub(super) fn read_in_background(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> ReadResult {
         let result = self.find_or_start_read(hosted, request).map(|found| found.within(request.params.limit));
         let summary = hosted.summary();
@@ -51,7 +51,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns the result of a finished read. Otherwise starts one, unless it is running or too many are.
+    /// Returns the result of a finished read. Otherwise starts the read, unless it is already running or too
+    /// many reads are.
     fn find_or_start_read(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> Option<ReadResult> {
         let leader = hosted.summary().leader;
         self.slow_reads.find_or_start(request, leader, |read| {

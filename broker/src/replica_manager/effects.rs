@@ -20,7 +20,7 @@ use crate::partition::Partition;
 
 /// Threads that write the epoch checkpoints of one metadata change or fetch response.
 const CHECKPOINT_THREADS: usize = 8;
-/// If no checkpoint completes for this long, the caller checks whether it may leave the rest to the
+/// If no checkpoint completes for this long, `perform_all` checks whether the rest may finish in the
 /// background.
 const CHECKPOINT_WAIT: Duration = Duration::from_millis(250);
 
@@ -111,7 +111,7 @@ impl ReplicaManager {
 
         for _ in 0..threads {
             if spawn_named("epoch-writer", work.clone()).is_err() {
-                // The system has no thread to spare.
+                // No thread could be spawned, so write the checkpoints on this one.
                 work();
                 break;
             }

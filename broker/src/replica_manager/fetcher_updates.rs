@@ -29,7 +29,7 @@ impl FetcherUpdates {
         self.changed.notify_one();
     }
 
-    /// Returns the thread count per source, or `None` if it was never set dynamically.
+    /// Returns the thread count per source broker, or `None` if it was never set dynamically.
     pub(crate) fn threads(&self) -> Option<usize> {
         match self.threads.load(Ordering::Acquire) {
             0 => None,
@@ -37,7 +37,7 @@ impl FetcherUpdates {
         }
     }
 
-    /// Takes the partitions.
+    /// Removes and returns the queued partitions.
     pub(crate) fn take(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut *self.partitions.lock())
     }

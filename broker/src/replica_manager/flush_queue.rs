@@ -1,4 +1,4 @@
-//! The queue between appends and the flusher.
+//! Queues the partitions whose writes wait for a sync, until `flusher.rs` starts that sync.
 
 use std::collections::{BTreeSet, VecDeque};
 

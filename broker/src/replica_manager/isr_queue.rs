@@ -16,8 +16,8 @@ pub(crate) struct IsrQueue {
 
 impl IsrQueue {
     /// Performs and removes the effects that concern this queue. The caller must hold the replica's lock.
-    /// Otherwise one thread's late effect could withdraw or replace another's newer proposal, and the leader
-    /// would wait for its response forever.
+    /// Otherwise one thread's late effect could withdraw or replace a newer proposal from another thread, and
+    /// the leader would wait for its response forever.
     pub(super) fn absorb(&self, at: TopicPartition, effects: &mut Vec<Effect>) {
         let is_about_isr =
             |effect: &mut Effect| matches!(effect, Effect::ProposeIsr(_) | Effect::WithdrawIsr);

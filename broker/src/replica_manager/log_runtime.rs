@@ -12,7 +12,7 @@ use super::replicas::ReplicaManager;
 use crate::event::NodeEvent;
 use crate::partition::Partition;
 
-/// How long a pass over all logs waits for one that is stalled. A slow one gets its turn in some later pass.
+/// How long a pass over all logs waits for a stalled log. If it gives up, a later pass tries that log again.
 const MAINTENANCE_WAIT: Duration = Duration::from_secs(1);
 /// How long `can_lock` waits for a stalled replica. A slow background sync also makes a partition count as
 /// stalled, but unlike a slow append, it leaves the lock available within this time.
@@ -29,7 +29,7 @@ impl Runtime for ReplicaManager {
         rand::random()
     }
 
-    /// Wraps each replica in a partition, and makes these visible to requests.
+    /// Wraps each replica in a partition, and makes the partitions visible to requests.
     fn add(&self, replicas: Vec<NewReplica>) -> Vec<Self::Handle> {
         let partitions = replicas.into_iter().map(|new| {
             let traffic = self.diagnostics.metrics.topic(&new.topic);

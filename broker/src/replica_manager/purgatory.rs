@@ -1,4 +1,5 @@
-//! Holds delayed requests, mapping the tickets and stream ids that replicas use to the tasks that wait.
+//! Holds delayed requests. A replica knows a waiting write or fetch only by its *ticket*, and a follower's
+//! stream by its id. The purgatory maps both to the tasks that wait.
 
 use std::hash::Hash;
 use std::sync::Arc;
@@ -32,18 +33,18 @@ struct WaitingWrite {
     sender: oneshot::Sender<ProduceDone>,
 }
 
-/// What the replicas report to a consumer's fetch.
+/// The changes that replicas report to a consumer's fetch.
 #[derive(Debug, Default)]
 pub(super) struct FetchWakes {
     /// The partitions that have changed since the fetch last took them.
     pub(super) changed: Mutex<HashSet<TopicPartition>>,
     pub(super) notify: Notify,
-    /// Set while a connection keeps its partitions parked between two requests.
+    /// Set while a connection keeps watching its partitions between two requests.
     pub(super) is_between_requests: AtomicBool,
 }
 
-/// The changed partitions that a follower stream has not processed yet. A replica wakes a stream once for
-/// each time that it has parked, which bounds their number.
+/// The changed partitions that a follower stream has not processed yet. Their number is bounded, because a
+/// replica wakes a stream only once each time that the stream waits on it.
 #[derive(Debug, Default)]
 pub(crate) struct StreamWakes {
     pending: Mutex<PendingWakes>,
@@ -57,7 +58,7 @@ struct PendingWakes {
 }
 
 impl StreamWakes {
-    /// Passes the changed partitions to `wake`, or has the task woken when there are some.
+    /// Passes the changed partitions to `wake`, or arranges for the task to be woken if there are none yet.
     pub(crate) fn poll_take(&self, context: &Context<'_>, wake: impl FnMut(TopicPartition)) -> Poll<()> {
         let mut pending = self.pending.lock();
         if !pending.partitions.is_empty() {
@@ -142,8 +143,8 @@ impl Purgatory {
         }
     }
 
-    /// Marks a partition as changed for the fetches that these effects will wake. Call it under the
-    /// replica's lock: a fetch that follows an acknowledged write must not take the partition for unchanged.
+    /// Marks a partition as changed for the fetches that these effects will wake. Call it under the replica's
+    /// lock: a fetch that follows an acknowledged write must see the partition as changed.
     pub(super) fn mark_changed(&self, at: TopicPartition, effects: &[Effect]) {
         for effect in effects {
             if let Effect::WakeFetch { ticket } = effect
@@ -201,7 +202,7 @@ fn remove<K: Eq + Hash, V>(table: &Mutex<HashMap<K, V>>, key: &K) -> Option<V> {
     let mut table = table.lock();
     let removed = table.remove(key);
 
-    // Rounds of a few thousand requests are steady traffic for a table that all partitions share.
+    // All partitions share the table, so a few thousand entries are normal traffic and not a burst.
     if table.capacity() > STEADY_CAPACITY
         && let Some(capacity) = reduced_capacity(table.len(), table.capacity())
     {

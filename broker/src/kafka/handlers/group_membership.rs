@@ -72,7 +72,8 @@ pub(crate) fn heartbeat(
     })
 }
 
-/// Removes members from a group. An older request has a single member, whose error is the top-level one.
+/// Removes members from a group. Before version 3, a request has a single member, whose error becomes the
+/// top-level error of the response.
 pub(crate) fn leave(
     request: LeaveGroupRequest,
     caller: Caller,

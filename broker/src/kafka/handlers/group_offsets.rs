@@ -48,7 +48,7 @@ pub(crate) fn commit(
     )
 }
 
-/// Gives the coordinator's result to the partitions that [`resolve`] kept.
+/// Sets the error code of each partition that [`resolve`] kept, from the coordinator's result.
 pub(super) fn set_codes(
     topics: &mut [offset_commit::TopicResult],
     result: &Result<Vec<ErrorCode>, ErrorCode>,
@@ -60,7 +60,8 @@ pub(super) fn set_codes(
     }
 }
 
-/// Completes a topic's name or id and removes its unknown partitions. Returns a result with their errors.
+/// Fills in the topic's name and id, and removes its unknown partitions from the request. Returns a result
+/// for every requested partition: an error if it was removed, and NONE if it was kept.
 pub(super) fn resolve(
     topic: &mut CommitTopic,
     by_id: bool,

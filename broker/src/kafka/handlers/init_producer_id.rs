@@ -21,8 +21,8 @@ const KNOWS_FENCED: i16 = 4;
 const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 
-/// Passes a request with a transactional id to its coordinator. Any other producer gets a new id from this
-/// broker's block and epoch 0, whatever it had before.
+/// Passes a request with a transactional id to its coordinator. A producer without a transactional id always
+/// gets a new id from this broker's id block, with epoch 0.
 pub(crate) fn handle(
     request: InitProducerIdRequest,
     version: i16,

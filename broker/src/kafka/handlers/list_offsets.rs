@@ -83,8 +83,8 @@ impl Reader {
     }
 }
 
-/// Looks up the offset of each partition. A partition that the request repeats fails, with a single response.
-/// An unknown isolation level fails every entry of the request, repeated or not.
+/// Looks up the offset of each partition. A partition that appears twice gets a single entry in the response,
+/// with INVALID_REQUEST. An unknown isolation level fails every entry of the request, repeated or not.
 pub(crate) async fn handle(
     request: ListOffsetsRequest,
     version: i16,

@@ -9,7 +9,7 @@ use super::outcome::ApiError;
 
 const ROOT: &str = "root";
 
-/// Changes the level immediately. It is local to this process and is not stored in the metadata.
+/// Changes the log level of this process immediately. The level is not stored in the metadata.
 pub(crate) fn change(name: &str, changes: &[ConfigChange], validate_only: bool, me: BrokerId) -> ApiError {
     let level = match check_id(name, me).and_then(|()| last_level(changes)) {
         Ok(level) => level,

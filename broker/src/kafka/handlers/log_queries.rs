@@ -11,7 +11,7 @@ use crate::explain::Explainer;
 /// The most bytes in a page, unless its only batch is larger.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
-/// Returns the id of a topic, and its partitions that this broker leads.
+/// Returns a topic's id, and the offset range of each of its partitions that this broker leads.
 pub(super) fn offsets(broker: &Explainer, params: &Params) -> Result<(String, Vec<LogRange>), String> {
     let image = broker.metadata.image();
     let name = param::<String>(params, "topic")?;
@@ -25,7 +25,7 @@ pub(super) fn offsets(broker: &Explainer, params: &Params) -> Result<(String, Ve
     Ok((topic.id.0.to_string(), topic.partitions.keys().filter_map(range).collect()))
 }
 
-/// Reads from the batch that holds an offset, or from the log start if that is later.
+/// Reads a page of batches, starting at the one that holds `offset`, or at the log start if that is later.
 pub(super) fn read(broker: &Explainer, params: &Params) -> Result<(LogPage, Bytes), String> {
     let topic = param::<String>(params, "topic")?;
     let partition = PartitionIndex(param(params, "partition")?);

@@ -27,8 +27,8 @@ const BY_ID: i16 = 12;
 /// First version whose clients know LISTENER_NOT_FOUND.
 const KNOWS_LISTENER_NOT_FOUND: i16 = 6;
 
-/// The most topics that one request creates. With more, none is created: the controller would refuse that
-/// many partitions in one request.
+/// The most topics that one request creates. A request with more creates none, because the controller would
+/// refuse that many partitions in one request.
 const MAX_CREATED_TOPICS: usize = 10_000;
 
 /// The authorized operations without an authorizer: every operation of the resource type. Bit N stands for
@@ -117,8 +117,8 @@ fn create_topics(
     forwarder.forward_detached(CreateTopics { topics, validate_only: false }, settings.request_timeout);
 }
 
-/// Defines an auto-created topic. It has the partition count and replication factor that are set on this
-/// broker, and otherwise the controller's defaults.
+/// Builds the definition of an auto-created topic. It uses `num.partitions` and `default.replication.factor`
+/// if they are set on this broker, and the controller's defaults otherwise.
 fn auto_created_topic(name: String, config: &Resolved) -> CreateTopic {
     let explicit = |key: Key<i64>| match i32::try_from(config.get(key)) {
         Ok(value) if config.is_given(key.name()) => value,
@@ -132,7 +132,6 @@ fn auto_created_topic(name: String, config: &Resolved) -> CreateTopic {
     }
 }
 
-/// Whether the topic is requested by id.
 fn is_requested_by_id(topic: &RequestTopic) -> bool {
     topic.name.is_none() || topic.topic_id != Uuid::ZERO
 }

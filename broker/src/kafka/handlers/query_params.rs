@@ -1,4 +1,4 @@
-//! The parameters of a query that arrives in an ApiVersions request.
+//! The parameters of a diagnostic query, which arrives in an ApiVersions request (see `diagnostics.rs`).
 
 use std::collections::BTreeMap;
 

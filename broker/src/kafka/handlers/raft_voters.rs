@@ -54,6 +54,7 @@ impl Change {
         if let Some((code, message)) = self.refusal(image) {
             return (code, Some(message));
         }
+
         let command = ChangeVoters {
             voter_id: self.voter_id,
             directory_id: self.directory.to_bytes().to_vec().into(),
@@ -77,7 +78,7 @@ impl Change {
             let message = "a voter needs its node id, and a directory id that is not zero";
             return Some((ErrorCode::InvalidRequest, message.to_owned()));
         }
-        // The active controller may be of a release that does not know the command.
+        // The active controller may run an older release that does not know the command.
         if !image.voter_changes_enabled() {
             let verb = if self.remove { "removing" } else { "adding" };
             let message =

@@ -87,7 +87,7 @@ pub(crate) async fn list(
     }
 }
 
-/// Groups partitions, which the controller returns ordered by topic.
+/// Groups partitions by topic. The controller returns them ordered by topic.
 fn by_topic(partitions: Vec<OngoingReassignment>) -> Vec<OngoingTopic> {
     let mut topics: Vec<OngoingTopic> = Vec::new();
     for ongoing in partitions {

@@ -1,6 +1,7 @@
-//! The `release` query. If the replicas of a partition have come back on new data directories, the partition
-//! waits for the previous directories, which may hold records that no replica has now. With this query, the
-//! operator lets it go on without them. See [`minikafka_watch::release`].
+//! The `release` diagnostic query (see `diagnostics.rs`). If the replicas of a partition have come back on
+//! new data directories, the partition waits for the previous directories, which may hold records that no
+//! replica has now. With this query, the operator lets the partition continue without those directories. See
+//! [`minikafka_watch::release`].
 
 use minikafka_replication::ReleaseScope;
 use minikafka_watch::release::ReleasedPartition;

@@ -22,7 +22,7 @@ use crate::controller_link::Forwarder;
 const REPEATED: &str = "Cannot describe SCRAM credentials for the same user twice in a single request";
 const MISSING: &str = "Attempt to describe a user credential that does not exist";
 
-/// Returns mechanisms and iteration counts, and never a salt or a key.
+/// Returns each user's mechanisms and iteration counts. Salts and keys are never returned.
 pub(crate) fn describe(
     request: DescribeUserScramCredentialsRequest,
     image: &Image,
@@ -78,6 +78,7 @@ pub(crate) async fn alter(
     let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
     let outcomes =
         of_items(users.len(), forwarder.forward_with_max_timeout(AlterScramCredentials { changes }).await);
+
     let by_user: BTreeMap<_, _> = users.into_iter().zip(outcomes).collect();
     let results = by_user.into_iter().map(|(user, (code, error_message))| AlterUserScramCredentialsResult {
         user,

@@ -33,8 +33,8 @@ struct StartedFetch {
     pending: Pending,
 }
 
-/// Handles ShareFetch. The session and the acknowledgements are applied before this returns, and so in
-/// request order. The future waits and reads.
+/// Handles ShareFetch. The session update and the acknowledgements are applied before this returns, which
+/// keeps them in request order. The future waits until the acknowledgements are stored, and then reads.
 pub(crate) fn fetch(
     mut request: ShareFetchRequest,
     client: &mut Client,
@@ -42,7 +42,7 @@ pub(crate) fn fetch(
     shares: &Arc<SharePartitionManager>,
     handler: &Arc<FetchHandler>,
 ) -> impl Future<Output = ShareFetchResponse> + use<> {
-    // Even the smallest quota leaves one byte, because a fetch with none would never get a batch.
+    // Allow one byte even under the smallest quota, because a fetch with `max_bytes` 0 never gets a batch.
     let quota_bytes = client.throttler.as_ref().map_or(i32::MAX, |throttler| throttler.max_fetch_bytes());
     request.max_bytes = request.max_bytes.min(quota_bytes.max(1));
 
@@ -131,11 +131,11 @@ fn start_fetch(
     Ok(StartedFetch { share, partitions, pending })
 }
 
-/// Varies the partition that is read first, which could otherwise use up the limits of every fetch.
+/// Varies which partition is read first, so that one partition cannot use up the limits of every fetch.
 ///
 /// `epoch % partitions.len()` would not do. ShareAcknowledge advances the epoch too, so a member that
 /// alternates the two requests would always start at the same one of two partitions. The fractional parts of
-/// the multiples of the golden ratio spread evenly, also if only every n-th is used.
+/// the multiples of the golden ratio are spread evenly, even if only every n-th multiple is used.
 fn rotate_by_epoch(partitions: &mut [TopicPartition], epoch: i32) {
     /// 0.618..., in units of 2^-32.
     const GOLDEN_FRACTION: u32 = 0x9E37_79B9;

@@ -44,7 +44,7 @@ fn group_message(code: ErrorCode, id: &str, groups: &GroupCoordinator) -> Option
     match code {
         ErrorCode::NonEmptyGroup => Some("The group is not empty.".to_owned()),
         ErrorCode::GroupIdNotFound => {
-            // The message is that of the error from describing the group.
+            // Describing the group fails too, so reuse the message of that error.
             let (_, message) = groups.read(id, |it| it.describe_share(id)).ok()?.err()?;
             Some(message)
         }
@@ -59,7 +59,7 @@ pub(crate) async fn describe(
     groups: Arc<GroupCoordinator>,
     shares: Arc<SharePartitionManager>,
 ) -> DescribeShareGroupOffsetsResponse {
-    // Without this, a small request could repeat a group's offsets until memory runs out.
+    // Drop repeated groups, or a small request could copy a group's offsets until memory runs out.
     let mut seen = BTreeSet::new();
     let distinct = request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone()));
 
@@ -94,7 +94,7 @@ pub(crate) async fn describe(
     }
 }
 
-/// Describes the requested partitions of one group, or all that it has if `requested` is `None`.
+/// Describes the requested partitions of one group, or all of its partitions if `requested` is `None`.
 fn describe_group_topics(
     requested: Option<Vec<RequestTopic>>,
     offsets: Offsets,
@@ -139,8 +139,8 @@ fn stored_topics(offsets: &Offsets, image: &Image) -> Vec<RequestTopic> {
     topics.collect()
 }
 
-/// Resets the start offsets of the valid partitions. An error of the group replaces the results of all
-/// partitions.
+/// Resets the start offsets of the valid partitions. If the group has an error, the response has only that
+/// error, and no partitions.
 pub(crate) fn alter(
     request: AlterShareGroupOffsetsRequest,
     image: &Image,

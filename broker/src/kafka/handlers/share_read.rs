@@ -66,7 +66,7 @@ struct Round<'a> {
     limits: FetchLimits,
     /// What the request's `max_bytes` still allows.
     bytes_left: usize,
-    /// The bytes that end the wait, which are no more than the response may have.
+    /// The request's `min_bytes`, capped at the size that the response may have.
     min_bytes: usize,
     /// Counts the records against the broker's budget for unsent responses.
     reservation: Reservation<'a>,
@@ -88,7 +88,7 @@ struct Round<'a> {
 enum IndexLoad {
     /// Each round starts like this.
     Forbidden,
-    /// The round has stopped at this partition, and must go on with it on the blocking pool.
+    /// The round has stopped at this partition, and must resume there on the blocking pool.
     Needed(TopicPartition),
     /// The round runs on the blocking pool.
     Allowed,
@@ -111,7 +111,8 @@ impl Drop for WaitingMember<'_> {
     }
 }
 
-/// Returns the partitions that have acquired records or an error, at most `max_wait_ms` after `arrived`.
+/// Returns a response for each partition with acquired records or an error, at most `max_wait_ms` after
+/// `arrived`.
 pub(super) async fn read(
     share: &ShareRequest,
     partitions: &[TopicPartition],
@@ -244,8 +245,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Whether enough bytes are available to end the wait. This only counts. Records that were acquired now
-    /// would be locked, and their locks could expire while the fetch waits for more.
+    /// Whether enough bytes are available to end the wait. This counts bytes and acquires no records, because
+    /// their locks could expire while the fetch waits for more.
     fn has_min_bytes(
         &mut self,
         partitions: &[TopicPartition],
@@ -279,7 +280,7 @@ impl<'a> Round<'a> {
         let Some((request, _)) = self.next_read_request(at).ok()? else { return Some(0) };
         let ConsumerFetch { position, limit, .. } = request.params;
 
-        // The count goes on from that of the last round, unless the position has moved.
+        // Continue the count of the last round, unless the position has moved.
         let (from, available) = counts.entry(at).or_insert((position, AvailableBytes::Uncounted));
         if *from != position {
             *from = position;
@@ -337,7 +338,7 @@ impl<'a> Round<'a> {
         responses
     }
 
-    /// Goes on after [`IndexLoad::Needed`], in the same order, so that no partition is passed over.
+    /// Resumes the round at `first` after [`IndexLoad::Needed`], so that no partition is skipped.
     fn resume_at(&mut self, first: TopicPartition, partitions: &[TopicPartition]) -> Responses {
         self.index_load = IndexLoad::Allowed;
         let done = partitions.iter().take_while(|at| **at != first).count();
@@ -346,8 +347,8 @@ impl<'a> Round<'a> {
         responses
     }
 
-    /// The next read of a partition, and the epoch since which this broker has led it. `None` while the
-    /// group's state is being loaded, or too many of its records are in flight.
+    /// Returns the next read of a partition, and the epoch since which this broker has led it. Returns `None`
+    /// while the group's state is being loaded, or too many of its records are in flight.
     fn next_read_request(&self, at: TopicPartition) -> Result<Option<(ReadRequest, LeaderEpoch)>, ErrorCode> {
         let ShareRequest { key, settings, shares, .. } = self.share;
         self.share.check(at)?;
@@ -404,7 +405,7 @@ impl<'a> Round<'a> {
             }
         }
 
-        // If the replica has been a follower meanwhile, its log may have other records.
+        // If the replica has been a follower meanwhile, its log may no longer match what was read.
         let check_leadership = || match shares.leader_since(at) {
             Ok(since) if since == leader_epoch => Ok(()),
             _ => Err(ErrorCode::NotLeaderOrFollower),
@@ -429,8 +430,8 @@ impl<'a> Round<'a> {
                 }
                 Ok(Some(Read { leader_epoch, from, batches, bytes, has_more, readable_end }))
             }
-            // A member cannot reset the group's position, so the broker moves it into the log and reads
-            // again.
+            // A member cannot reset the group's position, so the broker moves it back within the log's range
+            // and reads again.
             ReadResult::OutOfRange => {
                 let hosted = fetch.replicas.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
                 let bounds = hosted.lock().replica.bounds().ok_or(ErrorCode::KafkaStorageError)?;

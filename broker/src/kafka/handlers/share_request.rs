@@ -22,7 +22,7 @@ use crate::kafka::quota::Throttler;
 /// The leader id and epoch in a response if the partition has no leader.
 const NO_LEADER: (i32, i32) = (-1, -1);
 
-/// The response for each partition. Its index is filled in last.
+/// The response for each partition. `partition_index` is set only when the responses are grouped by topic.
 pub(super) type Responses = BTreeMap<TopicPartition, PartitionResponse>;
 /// For each partition with acknowledgements: the receiver of their result, or why they were refused at once.
 pub(super) type Pending = Vec<(TopicPartition, Result<oneshot::Receiver<ErrorCode>, ErrorCode>)>;
@@ -35,7 +35,7 @@ pub(super) struct SessionFields<'a> {
     pub(super) epoch: i32,
 }
 
-/// A request that has entered its session.
+/// A request that has opened its share session, or has passed the session's epoch check.
 pub(super) struct ShareRequest {
     pub(super) key: SessionKey,
     /// The group's settings when the request arrived.
@@ -80,7 +80,7 @@ impl ShareRequest {
         self.throttler.as_ref().map_or(0, |throttler| throttler.charge(QuotaType::Fetch, bytes as f64))
     }
 
-    /// For how long the client's `consumer_byte_rate` is used up, also by other clients that share it.
+    /// The current throttle time of `consumer_byte_rate`, which other clients may share and use up.
     pub(super) fn throttle_time_ms(&self) -> i32 {
         self.charge(0)
     }
@@ -137,14 +137,15 @@ impl ShareRequest {
         pending
     }
 
-    /// Adds the results of the acknowledgements, and names the leaders of partitions that have moved.
+    /// Adds the results of the acknowledgements to `responses`, and names the leaders of partitions that have
+    /// moved. Returns the addresses of those leaders.
     pub(super) fn finish(
         &self,
         acknowledged: Vec<(TopicPartition, ErrorCode)>,
         responses: &mut Responses,
     ) -> Vec<NodeEndpoint> {
         for (at, code) in acknowledged {
-            // The error for a repeated partition must not be overwritten.
+            // A repeated partition has several results, and a success must not overwrite its error.
             let response = responses.entry(at).or_default();
             if code != ErrorCode::None {
                 response.acknowledge_error_code = code.code();

@@ -26,7 +26,7 @@ const END_V2: i16 = 5;
 /// The `min_coordinator_epoch` that every coordinator satisfies.
 const ANY_EPOCH: i32 = -1;
 
-/// The error code to send. A client that does not know PRODUCER_FENCED gets INVALID_PRODUCER_EPOCH instead.
+/// Returns the code to send. A client that does not know PRODUCER_FENCED gets INVALID_PRODUCER_EPOCH instead.
 pub(super) fn wire_code(code: ErrorCode, knows_fenced: bool) -> i16 {
     match code {
         ErrorCode::ProducerFenced if !knows_fenced => ErrorCode::InvalidProducerEpoch.code(),
@@ -140,7 +140,7 @@ pub(crate) fn add_offsets(
     })
 }
 
-/// EndTxn: commits or aborts the transaction, and returns the id and epoch with which the producer goes on.
+/// EndTxn: commits or aborts the transaction, and returns the id and epoch that the producer uses next.
 pub(crate) fn end(
     request: EndTxnRequest,
     version: i16,

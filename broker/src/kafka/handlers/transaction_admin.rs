@@ -32,9 +32,10 @@ pub(crate) fn describe(
     mut request: DescribeTransactionsRequest,
     coordinator: &TransactionCoordinator,
 ) -> DescribeTransactionsResponse {
-    // A repeated id could multiply a long list of partitions until memory runs out.
+    // Drop repeated ids, or a small request could copy a long list of partitions until memory runs out.
     let mut seen = BTreeSet::new();
     request.transactional_ids.retain(|id| seen.insert(id.clone()));
+
     let described = |transaction: &Transaction| DescribedTransaction {
         transaction_state: transaction.state.name().to_owned(),
         transaction_timeout_ms: transaction.timeout_ms,
@@ -91,7 +92,7 @@ pub(crate) fn list(
     }
     listed.retain(|it| pattern.as_ref().is_none_or(|regex| regex.is_match(it.transactional_id.as_bytes())));
 
-    // The response returns the filters that name no state.
+    // The response lists the state filters that are not the name of a known state.
     for known in TransactionState::ALL.map(TransactionState::name).into_iter().chain(OTHER_STATES) {
         states.remove(known);
     }

@@ -82,7 +82,7 @@ pub(crate) fn handle(
     }
 }
 
-/// Translates the errors of a partition into those that clients expect from a coordinator.
+/// Translates errors of the offsets partition into the codes that clients expect from a coordinator.
 fn client_code(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,

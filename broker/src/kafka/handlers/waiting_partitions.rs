@@ -6,8 +6,8 @@
 //! and reports that no election is needed. So this module queries the leaders.
 //!
 //! If the request lists such a partition explicitly, its leader *releases* it: the partition stops waiting,
-//! and goes on without those records. A request for all partitions only reports the waiting ones, because
-//! scripts send such requests routinely, and the missing volumes may only be unmounted.
+//! and continues without those records. A request for all partitions only reports the waiting ones, because
+//! scripts send such requests routinely, and the missing volumes may just be unmounted.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ use crate::explain::Explainer;
 /// A topic and a partition index.
 pub(super) type PartitionName = (String, i32);
 
-/// Asks the leaders to release the `named` partitions that wait, and returns their outcomes. If `named` is
-/// `None`, it reports all waiting partitions and releases none.
+/// Asks the leaders to release those of the `named` partitions that are waiting, and returns their outcomes.
+/// If `named` is `None`, it reports all waiting partitions and releases none.
 pub(super) async fn release_or_report(
     broker: &Explainer,
     named: Option<Vec<PartitionName>>,
@@ -62,7 +62,7 @@ pub(super) async fn release_or_report(
     join_all(by_leader.into_iter().map(query_leader)).await.into_iter().flatten().collect()
 }
 
-/// Groups the partitions that might wait by their leader. Only a leader that is alone in the ISR waits, so a
+/// Lists, by leader, the partitions that may be waiting. Only a leader that is alone in the ISR waits, so a
 /// healthy cluster has no candidates.
 fn candidates_by_leader(
     image: &Image,

@@ -74,7 +74,7 @@ pub(super) struct ResponseHook {
     clock: Clock,
     faults: Arc<RequestFaults>,
     entry: LoggedRequest,
-    /// The rule that matched. `None` if none did, or if it only held the request, which is over by now.
+    /// The rule that matched. `None` if no rule matched, or if the rule only held the request for a while.
     hit: Option<Hit>,
     /// Adds the injected errors to the response, if only a part of the request fails.
     amendment: Option<Amendment>,
@@ -98,7 +98,7 @@ impl Interceptor {
 
     /// Applies the matching rule, if any, as far as that is possible before the handler runs.
     pub(super) async fn before(&self, client: &Client, frame: Bytes) -> Interception {
-        // The handler rejects what cannot be read.
+        // Pass a malformed request on, so that the handler rejects it.
         let Ok(request) = RequestFrame::parse(frame.clone()) else { return Interception::Pass(frame) };
         if request.client_id.as_deref() == Some(LAB_CLIENT_ID) {
             return Interception::Pass(frame);
@@ -186,8 +186,8 @@ impl Interceptor {
     }
 }
 
-/// Waits as long as the rule keeps a request from its handler, and returns whether the request may go on.
-/// A rule that holds the request has no further effect, so it is taken out of `hit`.
+/// Waits while the rule holds the request back from its handler, and returns whether the request may proceed.
+/// A `Hold` rule has no further effect, so it is taken out of `hit`.
 async fn wait_before_handler(client: &Client, api: ApiKey, hit: &mut Option<Hit>) -> bool {
     let may_proceed = match hit.take_if(|hit| hit.rule.action == RuleAction::Hold) {
         Some(mut held) => held.wait(None).await,

@@ -30,7 +30,7 @@ const PREFIX: usize = 4;
 /// The first version of Fetch that names topics by id.
 const FETCH_BY_ID: i16 = 13;
 
-/// Returns the rest of the request and the change to its response, or `None` if the entire request fails.
+/// Splits off the partitions that `rule` selects. Returns `None` if the entire request fails.
 pub(super) fn split(
     request: &RequestFrame,
     rule: &Rule,

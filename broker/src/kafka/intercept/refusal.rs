@@ -19,8 +19,7 @@ pub(super) const NO_OFFSET: i64 = -1;
 const NO_NODE: i32 = -1;
 const NO_PORT: i32 = -1;
 
-/// Builds a response that fails every item of the request.
-/// Only a Metadata response uses `brokers`.
+/// Builds a response that fails every item of the request. Only a Metadata response uses `brokers`.
 ///
 /// # Panics
 /// If [`minikafka_request_rules::can_fail`] is false for the API. Such a rule is never installed.

@@ -13,7 +13,7 @@ use crate::kafka::cluster_view::{ClusterView, TopicKey};
 use crate::kafka::fetch_sessions::FetchSessions;
 use crate::kafka::item_limit::MAX_DECODED_OVERHEAD;
 
-/// Limits on one entry of the log.
+/// Limits on one entry of the request log: its topics or commits, its record ids, and each name's length.
 const MAX_LOGGED_ITEMS: usize = 32;
 const MAX_LOGGED_RECORDS: usize = 2048;
 const MAX_LOGGED_CHARS: usize = 256;
@@ -49,7 +49,8 @@ fn truncate(text: &str) -> String {
 }
 
 impl Subject {
-    /// Decodes a request and collects its subject. `ids` says how to find the record ids for the log entry.
+    /// Decodes a request and collects its subject. If `ids` is set, the log entry also lists the ids that it
+    /// finds in the records of a Produce request.
     pub(super) fn read(
         request: &RequestFrame,
         view: &ClusterView<'_>,
@@ -125,7 +126,7 @@ impl Subject {
         }
     }
 
-    /// Notes a batch's producer and its record ids. `at` is `None` if its partition does not exist.
+    /// Collects a batch's producer and its record ids. `at` is `None` if its partition does not exist.
     fn read_batch(&mut self, at: Option<TopicPartition>, batch: &Bytes, ids: Option<RecordIds>) {
         let stamp = BatchHeader::parse(batch).ok().and_then(|header| {
             Some(ProducerStamp {
@@ -136,6 +137,7 @@ impl Subject {
         });
         self.details.idempotent |= stamp.is_some();
         self.idempotent_batches.extend(at.zip(stamp));
+
         let Some(ids) = ids else { return };
         let records = Records::of(batch).into_iter().flatten().flatten();
         let found =

@@ -65,7 +65,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// Wraps a reply, so that its remaining work is timed and its response passes [`Meter::finish`].
+    /// Wraps a reply, so that its remaining work is timed and its response goes through [`Meter::finish`].
     fn wrap_reply(mut self, reply: Reply) -> Reply {
         match reply {
             Reply::Now(frame) => Reply::Now(self.finish(frame)),
@@ -93,8 +93,8 @@ impl Meter {
         .await
     }
 
-    /// Charges the request's time, mutes the connection if a quota is exceeded, and states the longest
-    /// throttle time in the response.
+    /// Charges the request's time, mutes the connection if a quota is exceeded, and puts the longest throttle
+    /// time in the response.
     fn finish(self, mut frame: Frame) -> Frame {
         // The handler may have put a throttle time into the response already: for `consumer_byte_rate` in a
         // fetch, or the controller's for `controller_mutation_rate`. Mute the connection for that time too.

@@ -15,9 +15,9 @@ use crate::kafka::item_limit::MAX_DECODED_OVERHEAD;
 
 /// Waits until `request` may start.
 ///
-/// A write whose client disconnects meanwhile is dropped. That client has timed out and sends it again, so it
-/// would be stored a second time, behind newer records. A write with acks=0 is kept: its client may
-/// disconnect right after sending, and never retries.
+/// If the client disconnects meanwhile, its write is dropped. The client has timed out and will resend the
+/// write, so keeping it would store the records a second time, behind newer ones. A write with acks=0 is
+/// kept: its client may disconnect right after sending, and never retries.
 pub(in crate::kafka) async fn hold(
     request: &Bytes,
     throttler: &Throttler,
@@ -35,7 +35,7 @@ pub(in crate::kafka) async fn hold(
         result = &mut unmuted => result,
     };
 
-    // The listener reports this kind of error as `connections.max.idle.ms`.
+    // The listener logs a `TimedOut` error as the expiry of `connections.max.idle.ms`.
     result.map_err(|error: MutedTooLong| io::Error::new(io::ErrorKind::TimedOut, error).into())
 }
 

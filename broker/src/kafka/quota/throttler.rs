@@ -1,7 +1,7 @@
-//! The quotas of one connection's client.
+//! Enforces the quotas of one connection's client.
 //!
-//! They are looked up once, and again only when the cluster's quotas or the request's client id change. To
-//! *charge* is to count usage, which returns a throttle time if the quota is exceeded. To *mute* the
+//! The quotas are looked up once, and again only when the cluster's quotas or the request's client id change.
+//! To *charge* is to count usage, which returns a throttle time if the quota is exceeded. To *mute* the
 //! connection is to keep it from starting requests for that time.
 
 use std::sync::{Arc, Weak};
@@ -37,14 +37,13 @@ pub(crate) struct Throttler {
 struct ConnectionState {
     /// The throttle times that may still be running. They overlap, and do not add up.
     mutes: Mutex<Vec<Mute>>,
-    /// Connections that share a quota queue up when it refuses their fetches. This is the place of this
-    /// connection in that queue.
+    /// This connection's place in the queue that forms when a shared quota refuses fetches.
     ticket: Ticket,
     /// See [`Throttler::next_partition`].
     next_partition: Mutex<Option<(TopicKey, i32)>>,
 }
 
-/// A throttle time. It holds only while the quota that caused it applies to the client.
+/// A running throttle time. It is in force only while the quota that caused it applies to the client.
 #[derive(Debug)]
 struct Mute {
     quota: Quota,
@@ -100,8 +99,8 @@ impl Throttler {
         self.quotas[kind as usize].as_ref()
     }
 
-    /// The size that a fetch should be limited to: all that an idle client may read at once. That is ten
-    /// seconds of `consumer_byte_rate` with the default window.
+    /// Returns the size limit for a fetch, which is the most that an idle client may read at once. That is
+    /// ten seconds of `consumer_byte_rate` with the default window.
     pub(crate) fn max_fetch_bytes(&self) -> i32 {
         let burst = self.manager.config.burst().as_secs_f64();
         self.quota(QuotaType::Fetch).map_or(i32::MAX, |quota| (quota.value.0 * burst) as i32)
@@ -115,8 +114,8 @@ impl Throttler {
     /// Charges the records of a fetch to `consumer_byte_rate`, if they fit.
     ///
     /// # Errors
-    /// The `throttle_time_ms` of a response without records. Nothing is charged. The connection is muted when
-    /// the handler returns that response.
+    /// If the records do not fit, charges nothing and returns the `throttle_time_ms` for a response without
+    /// records. The connection is muted when the handler returns that response.
     pub(crate) fn try_charge_fetch(&self, bytes: usize) -> Result<(), i32> {
         let Some(quota) = self.quota(QuotaType::Fetch) else { return Ok(()) };
         self.manager
@@ -124,8 +123,8 @@ impl Throttler {
             .map_err(millis)
     }
 
-    /// Charges for work that is done, and returns the `throttle_time_ms`. A handler that charges fetched
-    /// bytes states it in its response, which mutes the connection.
+    /// Charges completed work, and returns the `throttle_time_ms`. After charging fetched bytes, the handler
+    /// puts that time in its response, and `meter.rs` then mutes the connection.
     pub(crate) fn charge(&self, kind: QuotaType, amount: f64) -> i32 {
         let Some(quota) = self.quota(kind) else { return 0 };
         let time = self.manager.with_window(quota, |window| window.charge(amount));
@@ -134,7 +133,7 @@ impl Throttler {
         millis(if kind == QuotaType::Request { time.min(self.manager.config.sample_length) } else { time })
     }
 
-    /// Mutes the connection, and records why. Does nothing without a throttle time or such a quota.
+    /// Mutes the connection, and records why. Does nothing if the time is 0 or the client has no such quota.
     pub(super) fn throttle(&self, kind: QuotaType, throttle_time_ms: i32) {
         let time = Duration::from_millis(u64::try_from(throttle_time_ms).unwrap_or(0));
         let Some(quota) = self.quota(kind) else { return };
@@ -159,7 +158,7 @@ impl Throttler {
     /// Waits until each throttle time has passed, or its quota has changed.
     ///
     /// # Errors
-    /// The connection has been muted for `connections.max.idle.ms`, and must close.
+    /// Fails once the connection has been muted for `connections.max.idle.ms`. It must then close.
     pub(super) async fn unmuted(&self) -> Result<(), MutedTooLong> {
         let QuotaManager { clock, metadata, max_mute, .. } = &*self.manager;
         loop {
@@ -175,7 +174,7 @@ impl Throttler {
         }
     }
 
-    /// Forgets the mutes that no longer hold, and returns the start and end of the one that ends last.
+    /// Forgets the mutes that no longer apply, and returns the start and end of the one that ends last.
     fn longest_mute(&self) -> Option<(Mono, Mono)> {
         let mut mutes = self.connection.mutes.lock();
         mutes.retain(|Mute { quota, client_id, until, .. }| {

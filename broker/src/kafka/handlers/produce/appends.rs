@@ -33,8 +33,8 @@ use crate::kafka::reply::{CloseReason, Reply};
 use crate::partition::Partition;
 use crate::replica_manager::{ValidatedWrite, WriteOutcome};
 
-/// Where a batch is among the requests that append together. It sorts by partition, and then in request
-/// order.
+/// The position of a batch among the requests that append together. Positions sort by partition, and then in
+/// request order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BatchPosition {
     at: TopicPartition,
@@ -77,7 +77,7 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
     }
 }
 
-/// Lists and sorts the batches that have passed all checks so far.
+/// Returns the sorted positions of the batches that have passed all checks so far.
 fn positions_by_partition(requests: &[Appends]) -> Vec<BatchPosition> {
     let mut positions = Vec::with_capacity(requests.iter().map(|appends| appends.slots.len()).sum());
     for (request, appends) in requests.iter().enumerate() {
@@ -92,8 +92,8 @@ fn positions_by_partition(requests: &[Appends]) -> Vec<BatchPosition> {
     positions
 }
 
-/// Validates one partition's batches in order, and takes them out of their slots. It stops at the first that
-/// is too expensive for a network thread, because no later batch may overtake that one.
+/// Validates one partition's batches in order, and takes them out of their slots. Stops at the first batch
+/// that is too expensive for a network thread, because later batches must not overtake it.
 fn take_cheap_writes(
     requests: &mut [Appends],
     positions: &[BatchPosition],
@@ -134,11 +134,11 @@ enum StopReason {
 
 /// Validates and appends the batches of a request, in order.
 pub(crate) struct Appends {
-    /// One for each partition, in the request's order.
+    /// One slot for each partition, in request order.
     pub(super) slots: Vec<Slot>,
-    /// The slots before this one have been appended, or have failed.
+    /// The slots before this index have been appended, or have failed.
     next: usize,
-    /// The slots before this one have had their timeouts deferred by [`Appends::defer_timeouts`].
+    /// The slots before this index have had their timeouts deferred by [`Appends::defer_timeouts`].
     timeouts_deferred_until: usize,
     /// The request's `acks`, or `None` if its value is invalid.
     acks: Option<Acks>,
@@ -186,7 +186,7 @@ impl Appends {
                     return self.start(&offload);
                 }
 
-                // Each slice queues for a new permit, so that other connections get one in between.
+                // Each slice queues for a new permit, so that other connections can run in between.
                 let (offloaded, permit) = offload.start(Work::Codec).await;
                 match self.append_for_one_slice(Some(permit)) {
                     Ok(()) => return Ok(self.finish()?.holding(offloaded)),
@@ -197,7 +197,7 @@ impl Appends {
     }
 
     /// Defers the timeouts of the batches that have been appended so far. A request's timeout starts after
-    /// its last append, so they must not time out meanwhile.
+    /// its last append, so its earlier batches must not time out until then.
     fn defer_timeouts(&mut self) {
         for slot in &self.slots[self.timeouts_deferred_until..self.next] {
             if let (State::Waiting(delayed), Some(at)) = (&slot.state, slot.at) {
@@ -283,7 +283,7 @@ impl Appends {
         Ok(handler.replicas.write_verified(&hosted, write, slot.guard).into())
     }
 
-    /// Validates the batch of a slot, unless that is too expensive for a network thread.
+    /// Validates a slot's batch and takes it. Returns `None` if that is too expensive for a network thread.
     fn take_write(&mut self, slot: usize, rules: &CheckRules, now: WallMs) -> Option<ValidatedWrite> {
         let State::Payload(records) = &mut self.slots[slot].state else { return None };
         let acks = self.acks?;
@@ -291,8 +291,7 @@ impl Appends {
         Some(ValidatedWrite::new(batch, acks, self.timeout, !self.turn.has_come()))
     }
 
-    /// Replies once every batch has been appended or has failed. The reply waits if one is not acknowledged
-    /// yet.
+    /// Builds the reply once every batch is appended or has failed. It waits for any unacknowledged batch.
     fn finish(self) -> Result<Reply, CloseReason> {
         debug_assert!(
             !self.slots.iter().any(|slot| slot.state.awaits_append()),

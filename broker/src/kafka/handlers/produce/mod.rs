@@ -55,7 +55,8 @@ pub(crate) struct ProduceHandler {
 
 /// What a handler returns to the connection. A Produce request may return with its appends still to be made.
 pub(crate) enum HandlerOutput {
-    /// The reply to any other API, or to a Produce request whose deferred reply makes the appends itself.
+    /// The reply to a request of another API, or to a Produce request whose deferred reply makes the appends
+    /// itself.
     Reply(Reply),
     /// A Produce request that has not appended yet. The connection decides when it does, so that several
     /// requests can share one disk write.
@@ -115,7 +116,7 @@ pub(crate) fn handle(
     })))
 }
 
-/// Prepares the appends of a request. One with a transactional id is deferred, to verify its batches first.
+/// Prepares the appends. A request with a transactional id is deferred, to verify its batches first.
 fn prepare_appends(
     request: ProduceRequest,
     responder: Responder,

@@ -1,7 +1,7 @@
 //! Turns the outcomes of a Produce request into its response, and reports the failures to the diagnostics.
 //!
-//! `appends.rs` calls it after the request's last append. Each partition has a [`Slot`], which holds its
-//! outcome or a write that still waits for the in-sync replicas.
+//! `appends.rs` calls this module after the request's last append. Each partition has a [`Slot`], which holds
+//! its outcome or a write that still waits for the in-sync replicas.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -31,7 +31,7 @@ const SENDS_LEADERS: i16 = 10;
 const NO_OFFSET: i64 = -1;
 const NO_TIMESTAMP: i64 = -1;
 
-/// Whether a client gives up on a batch after this error. It retries the others, or recovers from them.
+/// Whether a client gives up on a batch after this error, instead of retrying or recovering.
 const fn is_fatal_for_batch(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -112,7 +112,7 @@ pub(super) struct ResponseBuilder {
 }
 
 impl ResponseBuilder {
-    /// Returns the response for one partition, and reports it if it has failed.
+    /// Returns the response for one partition, and reports a failure to the diagnostics.
     fn finish_partition(&self, slot: Slot) -> PartitionResponse {
         self.report_failure(&slot);
 
@@ -244,8 +244,8 @@ impl ResponseBuilder {
         self.response(slots)
     }
 
-    /// Builds the response once no write waits. A partition that has moved names its new leader, which saves
-    /// the client a Metadata request.
+    /// Builds the response once every write has finished. It names the new leader of a partition that has
+    /// moved, which saves the client a Metadata request.
     pub(super) fn response(mut self, slots: Vec<Slot>) -> ProduceResponse {
         let mut leaders = BTreeMap::new();
         for slot in slots {

@@ -69,7 +69,7 @@ pub(super) fn validate(
     (topics, slots)
 }
 
-/// The first state of a partition that exists, and to which the client may write.
+/// Returns the initial state of the slot of a partition that exists, and to which the client may write.
 fn check_payload(
     payload: Payload,
     version: i16,
@@ -100,7 +100,8 @@ fn check_payload(
 /// Before any other check, Kafka scans the first batch of each payload until it finds a transactional one. An
 /// unreadable payload during that scan fails the entire request.
 struct TransactionScan {
-    /// Whether the request has a transactional id. Authorization has removed one that the client may not use.
+    /// Whether the request has a transactional id. If the client may not use the id, authorization has
+    /// already removed it.
     has_transactional_id: bool,
     /// False once the scan has found a transactional or unreadable batch.
     is_running: bool,
@@ -154,7 +155,7 @@ fn merge_repeated(topics: &[TopicResponse], slots: &mut Vec<Slot>) {
         first_positions.push(*first_by_topic.entry((&topic.name, topic.topic_id)).or_insert(position));
     }
 
-    // Only the first slot of each partition stays, under the first entry of its topic.
+    // Keep only the first slot of each partition, under the first entry of its topic.
     let mut occurrences = BTreeMap::<_, u32>::new();
     slots.retain_mut(|slot| {
         slot.topic = first_positions[slot.topic];

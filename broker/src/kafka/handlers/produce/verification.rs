@@ -23,7 +23,7 @@ const KNOWS_ABORTABLE: i16 = 11;
 /// First version that adds its partitions to the transaction (KIP-890).
 const TRANSACTION_V2: i16 = 12;
 
-/// Gives each transactional batch of a request its guard, or fails it.
+/// Verifies each transactional batch of a request. Its slot either gets a guard or fails.
 pub(super) async fn verify(
     appends: &mut Appends,
     transactional_id: String,
@@ -86,7 +86,7 @@ async fn request_guards(
 /// Translates an error of the verification into one that a producer expects from Produce.
 fn verification_failure(code: ErrorCode) -> State {
     let (code, message) = match code {
-        // Every client retries this code, and keeps its metadata.
+        // Every client retries NOT_ENOUGH_REPLICAS, and keeps its metadata.
         ErrorCode::CoordinatorNotAvailable => {
             (ErrorCode::NotEnoughReplicas, "The transaction coordinator cannot confirm the write yet.")
         }
