@@ -110,7 +110,7 @@ impl RaftThread {
         Ok(crashed)
     }
 
-    /// During shutdown, requests one transfer for each time that this controller leads.
+    /// During shutdown, asks the engine to transfer the leadership, once each time this controller is leader.
     fn maybe_transfer_leadership(&mut self) -> Result<(), QuorumError> {
         let should_transfer = self.shared.hand_over.load(Ordering::Acquire) && self.engine.raft().leads();
         if should_transfer && !self.transfer_requested {

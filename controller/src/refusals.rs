@@ -91,8 +91,8 @@ impl Refusals {
         self.duplicates.remove(&(id, endpoint.to_owned()));
     }
 
-    /// Lists the duplicates that would be accepted as soon as the node that holds their id stopped. That is
-    /// all but the superseded ones, which stay refused. `brokers` are the duplicate brokers.
+    /// Lists the duplicates that would be accepted as soon as the node that holds their id stopped. A
+    /// superseded duplicate stays refused, and is left out. `brokers` are the duplicate brokers.
     pub(crate) fn waiting_duplicates(&self, now: Mono, brokers: &[Duplicate]) -> Vec<WaitingDuplicate> {
         let brokers = brokers.iter().filter(|broker| !broker.is_superseded).map(|broker| WaitingDuplicate {
             node: broker.broker.0,

@@ -11,7 +11,7 @@ use crate::settings::ControllerSettings;
 /// Runs a controller until SIGTERM or SIGINT, or until it cannot continue.
 ///
 /// # Errors
-/// Why it does not start, or cannot continue.
+/// Returns an error if the controller fails to start, or fails while it runs.
 pub fn run(config: Resolved) -> anyhow::Result<()> {
     let settings = ControllerSettings::of(&Arc::new(config)).map_err(anyhow::Error::msg)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

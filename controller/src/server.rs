@@ -50,11 +50,11 @@ use crate::shared::{PublishedState, Reply, Shared, WORK_QUEUE_CAPACITY, Work, Wo
 
 /// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
-/// How long a ping may go without a response, which can queue behind a large snapshot on a slow link.
+/// How long to wait for the response to a ping. On a slow link, it can queue behind a large snapshot.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The wait between attempts to open the metadata directory on a full disk.
 const OPEN_BACKOFF: Duration = Duration::from_millis(500);
-/// How much longer than Raft's transfer timeout a stop waits for a new leader.
+/// How much longer than Raft's transfer timeout a hand-over waits for this controller to step down.
 const HAND_OVER_MARGIN: Duration = Duration::from_secs(1);
 
 /// Why a controller does not start.
@@ -77,7 +77,7 @@ pub enum StartError {
     /// The HTTP server or its fault injection cannot start.
     #[error(transparent)]
     Http(#[from] HttpStartError),
-    /// The operating system gives no more threads, files or sockets.
+    /// An operating system call has failed, for example for lack of threads, files or sockets.
     #[error("the controller cannot start: {0}")]
     System(#[from] io::Error),
 }
@@ -91,7 +91,7 @@ pub struct ControllerAddresses {
     pub http: Option<SocketAddr>,
 }
 
-/// A running controller. Several may live in one process.
+/// A running controller. One process may run several.
 #[derive(Debug)]
 pub struct Controller {
     addresses: ControllerAddresses,
@@ -118,8 +118,8 @@ pub struct Controller {
 pub type ControllerHandle = Controller;
 
 impl Controller {
-    /// Starts a controller: returns once it listens. Whether there is a leader shows in
-    /// [`Controller::wait_ready`]. On a full disk it blocks until there is space.
+    /// Starts a controller, and returns once it listens. On a full disk, this blocks until there is space.
+    /// To wait for a leader, call [`Controller::wait_ready`].
     ///
     /// # Errors
     /// See [`StartError`].
@@ -222,10 +222,10 @@ impl Controller {
         self.shared.published.load().image.clone()
     }
 
-    /// Completes once a leader is known, or the controller has failed (then with the reason).
+    /// Waits until the controller reports itself ready, which requires that it knows a leader.
     ///
     /// # Errors
-    /// Why it will not become ready.
+    /// Returns the reason if the controller fails before it is ready.
     pub async fn wait_ready(&self) -> Result<(), String> {
         let mut status_changes = self.shared.status_changes.subscribe();
         loop {
@@ -344,7 +344,7 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
     NodeSecurity::load(config).map_err(|error| StartError::Bind(error.to_string()))
 }
 
-/// Opens the metadata directory. While disk space or file descriptors are lacking, it retries without limit.
+/// Opens the metadata directory. Retries indefinitely while there is no disk space or no file descriptor.
 fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
     let disk: Arc<dyn Disk> = if settings.faults {
         // The I/O monitor is here only to inject disk hangs, so its timeout and the cache's size are

@@ -42,7 +42,7 @@ pub struct ControllerSettings {
     pub bootstrap_servers: Vec<String>,
     /// The controller listener's entry in `advertised.listeners`, as `host:port`.
     pub advertised: Option<String>,
-    /// The hosts in `advertised.listeners`, one of which may also name the controller.
+    /// The hosts in `advertised.listeners`. They help to guess the endpoint if none is configured.
     pub broker_hosts: Vec<String>,
     /// The names of the controller listeners after the first.
     pub unbound_listeners: Vec<String>,
@@ -83,7 +83,7 @@ impl ControllerSettings {
     /// Reads the settings from a node's configuration.
     ///
     /// # Errors
-    /// A sentence that names the key that is missing or does not fit.
+    /// Returns a message that names the missing or invalid key.
     pub fn of(config: &Arc<Resolved>) -> Result<ControllerSettings, String> {
         let id = config.node_id().ok_or_else(|| "node.id is missing".to_owned())?;
         let id = ControllerId(id);
@@ -148,7 +148,7 @@ impl ControllerSettings {
         })
     }
 
-    /// Where the other controllers can reach this one. `stored` are the voters in the log.
+    /// Returns the `host:port` at which peers can reach this controller. `stored` are the voters in the log.
     pub(crate) fn endpoint(&self, stored: &Endpoints) -> String {
         if let Some(configured) = self.advertised.as_ref().or(self.voters.get(&self.id)) {
             return configured.clone();

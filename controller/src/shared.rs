@@ -115,7 +115,7 @@ pub(crate) struct PublishedState {
     /// Whether this controller knows a leader, and has committed everything that the leader is known to have
     /// committed.
     pub(crate) caught_up: bool,
-    /// Why the controller takes no part in the quorum.
+    /// Why the controller takes no part in the quorum, if the Raft status does not show the reason.
     pub(crate) blocked: Option<String>,
     /// Describes the missing resource, if the disk is full or a write waits for file descriptors.
     pub(crate) shortage: Option<String>,
@@ -196,7 +196,7 @@ pub(crate) struct Shared {
     pub(crate) events: EventRing<ControllerEvent>,
     pub(crate) metrics: ControllerMetrics,
     pub(crate) faults: Arc<Faults>,
-    /// Why the Raft thread has ended, if it was not asked to.
+    /// The error with which the Raft thread has exited, if any.
     pub(crate) failed: watch::Sender<Option<String>>,
     /// Asks the Raft thread to transfer leadership whenever this controller leads.
     pub(crate) hand_over: AtomicBool,
@@ -207,7 +207,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Keeps an event and writes it to the log.
+    /// Stores an event in the event ring, and logs it.
     pub(crate) fn emit(&self, event: ControllerEvent) {
         match &event {
             ControllerEvent::Quorum(QuorumEvent { reason: QuorumEvent::PAUSED, .. }) => {
@@ -290,7 +290,7 @@ impl Shared {
         let _in_time = tokio::time::timeout(timeout, confirmed.wait_for(all_have_applied)).await;
     }
 
-    /// Records a broker's heartbeat, unless a later broker epoch has already been heard from.
+    /// Records a broker's heartbeat, unless one with a later broker epoch is already recorded.
     ///
     /// It also sets `contact.caught_up`: to the present if the broker has applied all committed metadata, and
     /// otherwise to the value from its previous heartbeat in the same broker epoch.
@@ -320,7 +320,7 @@ impl Shared {
     }
 }
 
-/// Drops the brokers that are no longer registered, and have stopped sending heartbeats.
+/// Forgets each broker that is not registered and has also stopped sending heartbeats.
 fn forget_departed(
     contacts: &mut BTreeMap<BrokerId, Contact>,
     now: Mono,

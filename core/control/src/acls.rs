@@ -10,8 +10,8 @@ use crate::size_limits::MAX_ENTRY_BYTES;
 
 /// The maximum number of ACLs that one request deletes.
 const MAX_DELETIONS: usize = 10_000;
-/// The maximum number of ACLs that one request examines for filters without an exact name. The controller
-/// does nothing else meanwhile.
+/// The maximum number of ACLs that one request examines for filters without an exact name. Such a scan blocks
+/// all other work of the controller.
 const MAX_SCANNED: usize = 5_000_000;
 
 /// What the remaining filters of one DeleteAcls request may use.

@@ -64,7 +64,7 @@ impl Draft<'_> {
         let change = self.update_partition(at, update, kind, Exclusion::default(), Reason::LeaderProposed);
 
         let after = match change {
-            // The change stands, but it has completed a reassignment that removes the sender.
+            // The change is written, but it has completed a reassignment that removes the sender.
             Some(change) if change.after.leader != Some(sender) => return Err(ErrorCode::NewLeaderElected),
             Some(change) => change.after,
             // The proposal equals the current state.

@@ -14,11 +14,11 @@ use crate::response::{Background, Response};
 const MAX_ELECTIONS: usize = 1000;
 
 impl Control {
-    /// Runs one task that is due, if any. Call it until it returns `None`, then sleep until
+    /// Runs one task that is due, if any. Call this method until it returns `None`, then sleep until
     /// [`Control::next_wake`]. Each decision fences at most one broker.
     ///
     /// # Panics
-    /// If the decision violates a metadata invariant, so that it is never written.
+    /// Panics if the decision violates a metadata invariant. This keeps the decision out of the log.
     pub fn tick(&mut self, at: &DecisionContext) -> Option<Decision> {
         self.bootstrap_cluster(at)
             .or_else(|| self.auto_finalize(at))
@@ -54,7 +54,7 @@ impl Control {
         Some(active.finish(at, draft, Response::Background(Background::NewCluster)))
     }
 
-    /// Raises `minikafka.version` to this release's highest level, once every node supports that.
+    /// Raises `minikafka.version` to this release's highest level, once every node supports that level.
     fn auto_finalize(&mut self, at: &DecisionContext) -> Option<Decision> {
         if !self.config.auto_finalize {
             return None;

@@ -73,7 +73,7 @@ impl Draft<'_> {
     }
 }
 
-/// Reads whose quotas an entry changes: a user, a client id or both. A missing name stands for the default.
+/// Parses the entity of an entry: a user, a client id or both. A missing name stands for the default.
 fn parse_entity(entry: &QuotaAlteration) -> Result<QuotaEntity, Refusal> {
     if entry.entity.is_empty() {
         return invalid("Invalid empty client quota entity");

@@ -88,8 +88,8 @@ pub struct RegisterBroker {
     pub log_dirs: Vec<DirectoryId>,
     /// The broker epoch that the broker stored at its last shutdown. `None` if that shutdown was unclean.
     pub previous_epoch: Option<BrokerEpoch>,
-    /// What the broker remembers of the metadata, from which the controllers detect that they have lost some.
-    /// `None` from a new directory and from release 0.2.0.
+    /// What the broker remembers of the metadata. The controller uses it to detect lost metadata. It is
+    /// `None` if the broker has a new directory or runs release 0.2.0.
     pub history: Option<BrokerHistory>,
     /// Whether the operator lets this broker take its id back from the host that has replaced it.
     pub is_forced: bool,
@@ -108,7 +108,7 @@ pub struct Heartbeat {
     pub from: BrokerIdentity,
     /// The offset of the last metadata entry that the broker has applied.
     pub metadata_offset: Option<MetadataOffset>,
-    /// The broker is not ready to serve, and asks to be fenced or to stay so.
+    /// The broker is not ready to serve, and asks to be fenced or to remain fenced.
     pub want_fence: bool,
     /// The broker requests a controlled shutdown.
     pub want_shut_down: bool,
@@ -118,8 +118,8 @@ pub struct Heartbeat {
     pub cannot_append: bool,
     /// The broker's replicas that wait for a disk operation which does not return.
     pub hung_replicas: Vec<TopicPartition>,
-    /// The last probe request that the broker had received when it found `hung_replicas`. A probe request is
-    /// a time on the controller's clock, which a heartbeat response carries to ask for a test write.
+    /// The last probe request that the broker had received when it found `hung_replicas`. A *probe request*
+    /// is a controller timestamp in a heartbeat response. It asks for a test write (see `hung_replicas.rs`).
     pub hangs_seen_after: Option<ControllerTime>,
     /// The last probe request that the broker had received before it began a test write that has succeeded.
     pub probed_after: Option<ControllerTime>,
@@ -162,11 +162,11 @@ pub struct AlterPartition {
     pub items: Vec<NewIsr>,
 }
 
-/// The replicas of one partition as given by a user.
+/// The manual replica assignment of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
     pub partition: PartitionIndex,
-    /// The brokers in order.
+    /// The replicas. The first is the preferred leader.
     pub brokers: Vec<BrokerId>,
 }
 
@@ -226,7 +226,7 @@ pub struct CreatePartitions {
     pub validate_only: bool,
 }
 
-/// A partition as users name it.
+/// A partition, identified by its topic's name instead of its topic id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionName {
     /// The topic's name.
@@ -281,13 +281,13 @@ pub type KeyedValues = Vec<(String, Option<String>)>;
 /// An IncrementalAlterConfigs request. Each resource is changed atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncrementalAlterConfigs {
-    /// The changes of each resource, by the topic's name or the broker.
+    /// Each resource, with the operations on its keys.
     pub resources: Vec<(NamedResource, KeyedOps)>,
     /// Validate the request without applying it.
     pub validate_only: bool,
 }
 
-/// Replacement of all keys of a resource.
+/// An AlterConfigs request, which replaces all dynamic configs of each resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterConfigs {
     /// The new configuration of each resource.
@@ -307,7 +307,8 @@ pub enum NamedResource {
 }
 
 impl NamedResource {
-    /// The resource as metadata records identify it, or `None` if `topic` finds no id for the topic's name.
+    /// Converts the resource to the form that metadata records use. `topic` looks up a topic's id by name.
+    /// Returns `None` if the topic does not exist.
     pub(crate) fn resolve(&self, topic: impl Fn(&str) -> Option<TopicId>) -> Option<ConfigResource> {
         match self {
             NamedResource::Topic(name) => topic(name).map(ConfigResource::Topic),
@@ -334,7 +335,7 @@ pub enum UpgradeType {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureUpdate {
     pub name: String,
-    /// The level wanted.
+    /// The requested level.
     pub level: i16,
     /// The direction in which the level may move.
     pub kind: UpgradeType,
@@ -370,7 +371,7 @@ pub struct AlterClientQuotas {
 /// The changes to the quotas of one entity, as the client sent them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuotaAlteration {
-    /// Entity types with their names. `None` is the default.
+    /// Pairs of an entity type, such as `user`, and a name. The name `None` stands for the type's default.
     pub entity: Vec<(String, Option<String>)>,
     /// Keys with their new values. `None` removes the quota.
     pub ops: Vec<(String, Option<QuotaValue>)>,

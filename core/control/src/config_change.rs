@@ -60,8 +60,8 @@ impl Draft<'_> {
     /// Validates and changes each resource on its own, for both kinds of request. `T` is what the request
     /// says about one resource, and `changes_of` turns that and the current overrides into new values.
     ///
-    /// It validates in Kafka's order: the keys, the operations, the topic name, each value, and finally that
-    /// the topic exists.
+    /// The checks run in Kafka's order: the keys, the operations, the topic name, each value, and finally
+    /// that the topic exists.
     fn alter_each<T>(
         &mut self,
         resources: Vec<(NamedResource, T)>,
@@ -106,7 +106,8 @@ impl Draft<'_> {
         Response::AlteredConfigs(results)
     }
 
-    /// Validates the resource's name and each new value, and that a topic's compaction lags agree afterwards.
+    /// Validates the resource's name and each new value. For a topic, also checks that the minimum compaction
+    /// lag will not exceed the maximum.
     fn check_changes(
         &self,
         resource: &NamedResource,

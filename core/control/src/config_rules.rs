@@ -38,20 +38,21 @@ pub trait ConfigRules: fmt::Debug + Send + Sync {
     /// Validates the value of a topic config.
     ///
     /// # Errors
-    /// An unknown key or a bad value.
+    /// Returns an error if the key is unknown or the value is invalid.
     fn check_topic(&self, key: &str, value: &str) -> Result<(), ConfigRefusal>;
 
     /// Validates a dynamic value for one broker or, if `one_broker` is false, for all. `None` deletes it.
     ///
     /// # Errors
-    /// A read-only key or an invalid value. Unknown keys are accepted.
+    /// Returns an error if the key is read-only or the value is invalid. Unknown keys are accepted.
     fn check_broker(&self, key: &str, value: Option<&str>, one_broker: bool) -> Result<(), ConfigRefusal>;
 
     /// The built-in value of a list key, from which an append or a subtraction starts. `None` for other keys.
     fn default_list(&self, resource: &NamedResource, key: &str) -> Option<&'static str>;
 
-    /// The effective value of a topic's key: the topic's own, else the cluster's dynamic default under the
-    /// broker's name of the key, else this node's static value, else the default.
+    /// Returns the effective value of a topic config. In order of precedence, that is the topic's override,
+    /// the cluster's dynamic default, this node's static value, or the built-in default. `cluster` is keyed
+    /// by broker config names, such as `log.cleanup.policy` for `cleanup.policy`.
     fn topic_value(
         &self,
         key: &str,

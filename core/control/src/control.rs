@@ -77,7 +77,7 @@ pub(crate) struct Active {
 const SWEEPS_IN_A_SESSION: u32 = 8;
 
 impl Control {
-    /// A controller that is not active.
+    /// Creates an inactive controller.
     pub fn new(config: ControlConfig) -> Control {
         Control { config, active: None, voters: VoterLevels::new() }
     }
@@ -126,7 +126,7 @@ impl Control {
     }
 
     /// Records a heartbeat's arrival time. The runtime tracks arrivals outside the event queue and reports
-    /// them before any other input, so that a busy controller does not fence live brokers.
+    /// them before it runs the timers, so that a busy controller does not fence live brokers.
     pub fn contact(&mut self, arrived: Mono, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(active) = &mut self.active
             && active.image.broker(broker).is_some_and(|known| known.epoch == epoch)
@@ -144,7 +144,7 @@ impl Control {
     }
 
     /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is
-    /// not connected. Every other voter must have been named before [`Control::activate`].
+    /// not connected. Call this for every other voter before [`Control::activate`].
     pub fn set_voter_level(&mut self, voter: ControllerId, max_level: Option<u16>) {
         self.voters.insert(voter, max_level);
     }
@@ -193,7 +193,7 @@ impl Control {
     /// Handles a command. Its changes are visible to the next command immediately.
     ///
     /// # Panics
-    /// If the decision violates a metadata invariant, so that it is never written.
+    /// Panics if the decision violates a metadata invariant. This keeps the decision out of the log.
     pub fn handle(&mut self, at: &DecisionContext, command: Command) -> Decision {
         let Some(active) = &mut self.active else {
             return Decision::refused(Refusal::bare(ErrorCode::NotController));

@@ -30,8 +30,7 @@ impl Draft<'_> {
         self.set_broker_config(broker, keys::CORDONED_LOG_DIRS.name(), None);
     }
 
-    /// Refuses a manual assignment that puts a new replica on a cordoned broker. `brokers` get the new
-    /// replicas.
+    /// Refuses a manual assignment if any of `brokers`, which would get a new replica, is cordoned.
     pub(crate) fn check_not_cordoned(&self, brokers: &[BrokerId]) -> Result<(), Refusal> {
         let lowest_cordoned = brokers.iter().filter(|id| self.image.is_cordoned(**id)).min();
         let Some(id) = lowest_cordoned else { return Ok(()) };

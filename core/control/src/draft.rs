@@ -26,7 +26,7 @@ use crate::rng::SeededRng;
 /// The config key `min.insync.replicas`.
 pub(crate) const MIN_ISR: &str = keys::topic::MIN_INSYNC_REPLICAS.name();
 
-/// The quota of the client that a decision is for.
+/// The `controller_mutation_rate` quota of the client that sent the command.
 #[derive(Debug)]
 pub(crate) struct MutationQuota {
     /// The client's token bucket, which is charged for each partition created or deleted.
@@ -64,7 +64,7 @@ pub(crate) struct Draft<'a> {
     /// The events for the operator, which are not part of the metadata.
     pub(crate) events: Vec<ControlEvent>,
     pub(crate) rng: SeededRng,
-    /// Brokers that are elected only if no other is equally eligible.
+    /// Brokers that are elected only if no other is equally eligible. Initially, those that cannot append.
     pub(crate) avoided_leaders: BTreeSet<BrokerId>,
     /// Set while a command runs for a client that has a `controller_mutation_rate`.
     pub(crate) mutation_quota: Option<MutationQuota>,
@@ -130,7 +130,7 @@ impl<'a> Draft<'a> {
         ReplicationConfig::read(|key| self.config.rules.topic_value(key.name(), own, cluster))
     }
 
-    /// A partition's `min.insync.replicas`, capped at its number of replicas as on its leader.
+    /// A partition's `min.insync.replicas`, capped at its number of replicas. Its leader uses the same cap.
     pub(crate) fn min_isr(&self, at: TopicPartition) -> usize {
         let config = self.replication_config(at.topic);
         match self.image.partition(at) {

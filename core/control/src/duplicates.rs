@@ -17,7 +17,7 @@ use crate::command::RegisterBroker;
 /// systemd restarts the process in between.
 const LIFETIME: Duration = Duration::from_secs(10);
 /// How many heartbeats show that the registered process still runs. One is too few, because a process that
-/// has just died may have had one heartbeat under way.
+/// has just died may have had one heartbeat in flight.
 const HEARTBEATS_OF_LIVE_BROKER: u32 = 2;
 /// The most refused processes that are remembered. Further ones are not recorded.
 const MAX_DUPLICATES: usize = 64;

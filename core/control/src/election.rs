@@ -11,9 +11,9 @@ use crate::seeded::{Faults, SeededBug};
 /// The strategy for choosing a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionKind {
-    /// Keep the current leader if possible, otherwise elect the first in-sync replica.
+    /// Keep the current leader if possible, otherwise elect from the ISR or, if that is empty, from the ELR.
     Online,
-    /// Elect the first replica if it is in sync.
+    /// Like `Online`, but try the preferred (first) replica before the current leader.
     Preferred,
     /// Like `Online`, but fall back to any live replica.
     Unclean,
@@ -50,16 +50,16 @@ pub struct ElectionRules<'a> {
     pub elr: bool,
     /// The effective min ISR.
     pub min_isr: usize,
-    /// Whether a broker may lead: active, and its directory of this replica is online.
+    /// Whether a broker may lead. It must be active, and the log directory of its replica must be online.
     pub acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// Brokers that cannot append. Such a broker is elected only if no other is equally eligible, even in a
-    /// preferred election. It keeps a leadership that it already has.
+    /// Brokers to try last, usually because they cannot append. Such a broker is elected only if no other is
+    /// equally eligible, even in a preferred election. It keeps a leadership that it already has.
     pub avoided: &'a BTreeSet<BrokerId>,
     /// Seeded bugs, enabled only in tests.
     pub faults: Faults,
 }
 
-/// How a leader was found.
+/// How a leader was chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Elected {
     /// The leader was a member of the ISR.

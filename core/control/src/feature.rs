@@ -19,7 +19,7 @@ use crate::node_levels::{NodeLevels, VoterLevels};
 use crate::reason::Reason;
 use crate::response::{FeatureResult, Refusal, Response};
 
-/// Which levels of a feature this program can work with.
+/// The levels of a feature that this release supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeatureRange {
     pub name: &'static str,
@@ -36,7 +36,8 @@ pub const METADATA_VERSION_LEVEL: u16 = 33;
 /// [`METADATA_VERSION_LEVEL`] and never goes below that.
 const LOWEST_METADATA_VERSION: u16 = 7;
 
-/// The features that affect the controller.
+/// The ranges of `eligible.leader.replicas.version` and `metadata.version`. UpdateFeatures also accepts the
+/// features in `TRANSACTIONS`, `KRAFT` and `MINIKAFKA`.
 pub const FEATURES: [FeatureRange; 2] = [
     FeatureRange { name: ELIGIBLE_LEADER_REPLICAS, min: 0, max: 1 },
     FeatureRange { name: METADATA_VERSION, min: LOWEST_METADATA_VERSION, max: METADATA_VERSION_LEVEL },
@@ -168,7 +169,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Writes the first feature levels. `minikafka.version` gets the highest that all controllers support.
+    /// Writes the initial feature levels. `minikafka.version` gets the highest level that all voters support.
     pub(crate) fn set_features_of_new_cluster(&mut self, voters: &VoterLevels) {
         self.set_feature(METADATA_VERSION, METADATA_VERSION_LEVEL);
         self.set_feature(ELIGIBLE_LEADER_REPLICAS, self.config.elr_of_new_cluster);
@@ -258,8 +259,8 @@ impl Draft<'_> {
         }
     }
 
-    /// ELR requires the same minimum ISR on all brokers (KIP-966). Makes the static value a dynamic cluster
-    /// default and removes per-broker overrides.
+    /// Gives all brokers the same `min.insync.replicas`, as ELR requires (KIP-966). The static value becomes
+    /// the dynamic cluster default unless one is already set, and per-broker overrides are removed.
     fn make_min_isr_cluster_wide(&mut self) {
         if self.image.config(ConfigResource::ClusterDefault, MIN_ISR).is_none() {
             let none = Overrides::new();

@@ -1,4 +1,4 @@
-//! Keeps a replaced host from taking its broker id back. Otherwise:
+//! Keeps a replaced host from taking its broker id back. Without this rule, the following could happen:
 //!
 //! 1. Host A dies, and host B takes over broker 3 with an empty directory.
 //! 2. A is repaired and boots. It is refused as a duplicate, and keeps trying.
@@ -94,8 +94,8 @@ impl Draft<'_> {
         self.set_former_directories(broker, former);
     }
 
-    /// Takes the directories of an unfenced broker off the list of former ones. If they were listed, the
-    /// broker has by now seen that, and has marked their logs as outdated.
+    /// Removes the directories of an unfenced broker from the list of former directories. By now, the broker
+    /// has read the list, and has marked the logs in any listed directory as outdated.
     pub(crate) fn unlist_current_directories(&mut self, registered: &BrokerRegistration) {
         let mut former = self.image.former_directories(registered.id).to_vec();
         former.retain(|directory| !registered.log_dirs.contains(&directory.id));

@@ -1,6 +1,6 @@
 //! Tracks the replicas whose disk hangs, and which brokers have shown since then that their own disk works.
 //!
-//! A broker shows that with a *probe*, a test write. `hung_replicas.rs` decides on this evidence.
+//! A broker tests its disk with a write called a *probe*. `hung_replicas.rs` changes ISRs on this evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use minikafka_model::{BrokerId, Mono, TopicPartition};
 pub(crate) struct Hang {
     /// When the first report arrived.
     reported: Mono,
-    /// The brokers that have since begun and completed a probe write, and when each first said so.
+    /// The brokers that have since begun and completed a probe write, and when each first reported it.
     pub(crate) probes: BTreeMap<BrokerId, Mono>,
 }
 

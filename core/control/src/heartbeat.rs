@@ -1,8 +1,9 @@
 //! Broker heartbeats: fencing, unfencing and controlled shutdown (KIP-631).
 //!
 //! A broker whose heartbeats stop for `broker.session.timeout.ms` is *fenced*: it leaves every ISR, and other
-//! replicas take over its leaderships. The controller cannot know whether it is dead or only cut off. That is
-//! safe, because a deposed leader cannot commit: its followers have moved on, and it cannot shrink its ISR.
+//! replicas take over its leaderships. The controller cannot know whether it is dead or only cut off. Fencing
+//! is safe either way, because a deposed leader cannot commit: its followers fetch from the new leader, and
+//! it cannot shrink its ISR.
 
 use minikafka_metadata::{BrokerChange, BrokerRegistration, Record};
 use minikafka_model::{BrokerId, DirectoryId, ErrorCode, MetadataOffset, seeded_bug};
@@ -23,7 +24,7 @@ enum State {
     Fenced,
     /// In normal service.
     Unfenced,
-    /// Has given up its leaderships, and keeps running until the other brokers know that.
+    /// Has given up its leaderships, and keeps running until the other brokers know the new leaders.
     ControlledShutdown,
     /// Fenced and allowed to shut down.
     ShutdownNow,
@@ -82,7 +83,7 @@ impl Draft<'_> {
             stored.shutdown_offset = Some(self.shutdown_offset());
         }
         if next == State::Unfenced {
-            // If the broker has returned with a directory that it had used earlier, that is now complete.
+            // A directory with which the broker has returned stops being a former directory at this point.
             self.unlist_current_directories(&current);
         }
         if next == State::ShutdownNow {
@@ -208,8 +209,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Takes the broker out of every ISR, and then fences it. Without that, writes would wait for a dead
-    /// follower until its leader notices the lag, and a dead leader would never be replaced.
+    /// Takes the broker out of every ISR, and then fences it. If it stayed in the ISRs, writes would wait for
+    /// a dead follower until its leader notices the lag, and a dead leader would never be replaced.
     pub(crate) fn fence(&mut self, current: &BrokerRegistration, reason: Reason, silent_ms: Option<u64>) {
         debug_assert!(!current.fenced, "only an unfenced broker is fenced");
 

@@ -6,8 +6,8 @@
 //! steps, in this order:
 //!
 //! 1. Broker 1 reports a hung replica.
-//! 2. Broker 2, another member of the ISR, then begins a probe write and completes it. It reports that only
-//!    while its disk has had no slow operation for a minute.
+//! 2. Broker 2, another member of the ISR, then begins and completes a *probe*, a test write. It reports the
+//!    probe only if its disk has had no slow operation for a minute.
 //! 3. Broker 1 then looks again, and the replica still hangs.
 //!
 //! If the stall is shared, the probe does not complete until the stall is over, and step 3 then finds no
@@ -117,7 +117,7 @@ impl Draft<'_> {
         let (candidates, non_candidates): (BTreeSet<_>, BTreeSet<_>) =
             others.iter().copied().partition(is_candidate);
 
-        // For this election only, the members that are no candidates are tried last.
+        // For this election only, the members that are not candidates are tried last.
         let avoided = std::mem::replace(&mut self.avoided_leaders, non_candidates);
         let planned =
             self.plan_change(at, PartitionUpdate::isr(others), ElectionKind::Online, Exclusion::default());

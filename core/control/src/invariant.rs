@@ -1,7 +1,7 @@
 //! Asserts, in debug builds, the rules that hold for every decision, whichever handler has made it.
 //!
 //! [`Image::apply`] checks in all builds that each *state* is well formed: the leader is in the ISR, for
-//! example. This file checks the *steps* between states. It judges only what a decision changes, because the
+//! example. This file checks the *steps* between states. It checks only what a decision changes, because the
 //! rest of the metadata may come from an older release.
 
 use minikafka_metadata::{Image, PartitionState, Record, Recovery};
@@ -17,7 +17,7 @@ pub(crate) fn assert_partition_change(image: &Image, before: &PartitionState, ch
     }
     let after = &change.after;
     let check = |holds: bool, rule: &str| assert!(holds, "{rule}: {before:?} became {change:?}");
-    // The ISR and the eligible leader replicas (ELR) are those with every committed record.
+    // The members of the ISR and the eligible leader replicas (ELR) have every committed record.
     let was_complete = |id: &BrokerId| before.isr.contains(id) || before.elr.contains(id);
 
     check(
@@ -58,7 +58,7 @@ pub(crate) fn assert_brokers_left(image: &Image, records: &[Record]) {
         return;
     }
 
-    // A decision takes out at most one broker, and has visited every partition to do so.
+    // This scan adds little: a decision removes at most one broker, and has already visited every partition.
     for broker in records.iter().filter_map(leaving_broker) {
         for (at, state) in image.partitions() {
             assert!(

@@ -11,7 +11,7 @@ use crate::reason::Reason;
 use crate::seeded::SeededBug;
 
 impl Draft<'_> {
-    /// The partitions that match `wanted`, in a list of their own, so that the caller can change them.
+    /// Collects the partitions that match `wanted`, so that the caller can change the draft while iterating.
     pub(crate) fn partitions_where(
         &self,
         wanted: impl Fn(&PartitionState) -> bool,
@@ -76,7 +76,7 @@ impl Draft<'_> {
     }
 
     /// Retries the election for every leaderless partition after a broker becomes available.
-    /// It may be unclean where the topic allows that.
+    /// The election may be unclean if the topic allows unclean elections.
     pub(crate) fn elect_where_leaderless(&mut self, reason: Reason) {
         for (at, _) in self.partitions_where(|state| state.leader.is_none()) {
             self.update_partition(

@@ -1,7 +1,7 @@
-//! Refuses a topic whose directories a broker could not tell from those of another topic.
+//! Refuses a new topic whose directories would collide with another topic's on a case-insensitive disk.
 //!
 //! On a disk that ignores letter case, as a Mac's does, `Orders-0` and `orders-0` are one directory.
-//! Brokers report such a disk in their heartbeats. Everywhere else both names are legal, as in Kafka.
+//! Brokers report such a disk in their heartbeats. On other disks, both topics are allowed, as in Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 

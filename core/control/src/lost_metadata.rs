@@ -87,9 +87,9 @@ impl Draft<'_> {
 
     /// Moves the next producer id far beyond those that the broker has seen, unless it is there already.
     ///
-    /// It writes a record even if nothing changes, so that the response is sent only after a commit. A
-    /// deposed controller also lacks entries that the broker has seen. It cannot commit, so it never gets to
-    /// report that as a loss, which would make the broker exit.
+    /// A record is written even if nothing changes, so that the response is sent only after a commit. This
+    /// matters on a deposed controller, which may also lack entries that the broker has seen. That controller
+    /// cannot commit, so it never sends the false report of a loss, which would make the broker exit.
     fn skip_producer_ids(&mut self, broker: BrokerId, used: &UsedIds) {
         let unused = ProducerId(used.next_producer_id.0.saturating_add(SKIPPED_PRODUCER_IDS));
         let next = unused.max(self.image.next_producer_id());

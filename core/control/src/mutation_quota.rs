@@ -38,9 +38,9 @@ impl Draft<'_> {
         if time.is_zero() { response } else { Response::Throttled { time, response: Box::new(response) } }
     }
 
-    /// Charges for the partitions of one topic. A topic of any size passes unless the quota is already
-    /// exceeded. A client that is not `strict` is too old to know THROTTLING_QUOTA_EXCEEDED, so its topics
-    /// always pass and it waits afterwards.
+    /// Charges the partitions of one topic to the client's quota. A topic of any size is accepted unless the
+    /// quota is already exceeded. A client that is not `strict` is too old to know THROTTLING_QUOTA_EXCEEDED,
+    /// so its topics are always accepted, and it is throttled afterwards.
     pub(crate) fn charge_mutations(&mut self, partitions: usize) -> Result<(), Refusal> {
         let Some(quota) = &mut self.mutation_quota else { return Ok(()) };
         if !quota.strict {

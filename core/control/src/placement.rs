@@ -16,7 +16,7 @@ pub struct Candidate {
     pub broker: BrokerId,
     /// Its rack. All brokers without a rack count as one rack.
     pub rack: Option<String>,
-    /// Fenced brokers are taken last, and never as first replica.
+    /// A fenced broker is taken after the unfenced brokers of its rack, and never as the first replica.
     pub fenced: bool,
 }
 
@@ -45,7 +45,7 @@ pub enum PlacementError {
 /// Returns the replica lists of `count` new partitions. The first broker of each is unfenced.
 ///
 /// # Errors
-/// The replication factor is 0 or exceeds the number of brokers, or no broker is unfenced.
+/// Returns an error if the replication factor is 0 or exceeds the number of brokers, or if all are fenced.
 pub fn place(
     candidates: &[Candidate],
     count: usize,

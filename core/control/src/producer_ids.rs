@@ -12,7 +12,7 @@ use crate::response::{Refusal, Response};
 pub const PRODUCER_ID_BLOCK: u32 = 1000;
 
 /// The time from which [`first_id_by_clock`] counts: 2025-01-01. At one block of ids per millisecond since
-/// then, ids stay exact as JSON numbers for centuries.
+/// then, ids stay below 2^53, and therefore exact as JSON numbers, for 285 years.
 const CLOCK_ORIGIN: WallMs = WallMs(1_735_689_600_000);
 
 /// The lowest producer id that a controller may allocate, unless it has been active since the cluster began.

@@ -65,7 +65,7 @@ impl Draft<'_> {
             }
         }
 
-        // Start from the original replicas, because a new reassignment replaces an ongoing one.
+        // This replaces any ongoing reassignment, so `adding` is relative to the replicas before that one.
         let original = without(&state.replicas, &state.adding);
         let adding = without(target, &original);
         let removing = without(&state.replicas, target);

@@ -120,8 +120,8 @@ impl Draft<'_> {
         })?;
         self.check_not_superseded(sessions, request)?;
 
-        // Another process keeps the id until its session expires. One in controlled shutdown is about to
-        // exit, so its successor need not wait.
+        // The registered process keeps the id until its session expires. If it is in controlled shutdown, it
+        // is about to exit, so the new process need not wait.
         if let Some(known) = self.image.broker(request.broker)
             && known.incarnation != request.incarnation
             && !known.in_controlled_shutdown
@@ -264,7 +264,7 @@ pub(crate) fn not_registered(broker: BrokerId) -> Refusal {
     Refusal::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {broker} is not currently registered"))
 }
 
-/// The record of a broker that has just started.
+/// Builds the registration record of a broker that has just started, and is therefore fenced.
 fn fenced_registration(request: RegisterBroker, epoch: BrokerEpoch) -> RegisterBrokerRecord {
     RegisterBrokerRecord {
         broker: request.broker,

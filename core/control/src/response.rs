@@ -12,7 +12,7 @@ use minikafka_model::{
 use crate::command::{NamedResource, PartitionName};
 use crate::config_rules::ConfigEntry;
 
-/// Kafka's error with its message, as clients see it.
+/// A Kafka error code with its message, as clients see them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub code: ErrorCode,
@@ -35,7 +35,8 @@ impl Refusal {
 /// The response to a command, sent once the decision's records are committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Response {
-    /// The entire command was rejected and nothing changed.
+    /// The entire command was rejected. No metadata changed, except that a refused registration may skip
+    /// producer ids and epochs (see `lost_metadata.rs`).
     Refused(Refusal),
     /// The broker epoch assigned to a registration.
     Registered(BrokerEpoch),
@@ -88,7 +89,7 @@ pub enum Response {
     },
 }
 
-/// The periodic task that produced a decision.
+/// The task that produced a decision which is not the response to a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Background {
     /// Wrote a no-op entry, so that no broker gets an epoch that lost metadata had used.
@@ -113,7 +114,8 @@ pub struct HeartbeatReply {
     pub fenced: bool,
     /// The broker may shut down.
     pub should_shut_down: bool,
-    /// Set while any replica hangs: the broker is to make a probe write, and to check its own replicas again.
+    /// Set while any replica's disk hangs. It asks the broker to make a test write, and to check its own
+    /// replicas again (see `hung_replicas.rs`).
     pub probe_request: Option<ControllerTime>,
 }
 

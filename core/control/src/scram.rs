@@ -18,7 +18,8 @@ impl Draft<'_> {
     pub(crate) fn alter_scram_credentials(&mut self, changes: Vec<ScramChange>) -> Response {
         let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
 
-        // A user's first error stands. A second change is an error too, and cancels the first.
+        // If a user has several changes, none is applied. All get the first change's error, or
+        // DUPLICATE_RESOURCE if that change is valid.
         let mut by_user: BTreeMap<String, Result<Record, Refusal>> = BTreeMap::new();
         for change in changes {
             let user = change.user.clone();

@@ -13,13 +13,13 @@ pub enum SeededBug {
     IneligibleMemberJoins,
     /// A member's broker epoch is not compared (KIP-903).
     MemberEpochNotChecked,
-    /// A proposal built on an old partition epoch is taken.
+    /// An ISR proposal based on an old partition epoch is accepted.
     OldPartitionEpochTaken,
-    /// A proposal built on an old leader epoch is taken.
+    /// An ISR proposal based on an old leader epoch is accepted.
     OldLeaderEpochTaken,
     /// Unclean elections happen regardless of the topic's configuration.
     UncleanWithoutLeave,
-    /// The leader epoch stays when a reassignment takes replicas away.
+    /// The leader epoch is not raised when a reassignment removes replicas.
     EpochStaysOnRemoval,
     /// Fencing leaves the ISRs as they are.
     FencedStaysInIsr,
@@ -37,9 +37,9 @@ pub enum SeededBug {
     UncleanStaysInElr,
     /// The ELR is kept although the ISR is large enough.
     ElrNeverCleared,
-    /// The ELR counts although the ISR has members.
+    /// A leader may be elected from the ELR although the ISR has members.
     ElrBeforeIsr,
-    /// The ELR keeps its other members although the one that is elected commits alone.
+    /// With a minimum ISR of 1, electing a member of the ELR does not clear the rest of the ELR.
     ElrOutlivesSoleLeader,
     /// A resignation may end in an unclean election.
     UncleanResignation,

@@ -41,7 +41,7 @@ impl SpaceReport {
 pub(crate) struct Session {
     /// The broker epoch of the registration that the session belongs to.
     pub(crate) epoch: BrokerEpoch,
-    /// The time of the last heartbeat.
+    /// The time of the last heartbeat. The controller's activation and `excuse_pause` also set it.
     pub(crate) contact: Mono,
     /// Whether a pause of the controller has restarted the session since that heartbeat. See
     /// [`Sessions::excuse_pause`].
@@ -81,7 +81,7 @@ impl Session {
 pub(crate) struct Sessions {
     /// The session of each broker. An expired session stays here until the periodic check ends it.
     by_broker: BTreeMap<BrokerId, Session>,
-    /// When each registered broker last sent a heartbeat. This outlasts its session.
+    /// The broker epoch and time of each registered broker's last heartbeat. An entry outlasts the session.
     pub(crate) last_heartbeats: BTreeMap<BrokerId, (BrokerEpoch, WallMs)>,
     /// The replicas whose disk does not respond.
     pub(crate) hung_replicas: HungReplicas,
@@ -101,7 +101,7 @@ impl Sessions {
         Sessions { by_broker, ..Sessions::default() }
     }
 
-    /// The broker's session, unless it belongs to another registration than `epoch`.
+    /// Returns the broker's session, if it has one for this broker epoch.
     pub(crate) fn get(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Session> {
         self.by_broker.get(&broker).filter(|session| session.epoch == epoch)
     }
@@ -217,7 +217,7 @@ impl Sessions {
         if silence < timeout { Some(timeout - silence) } else { None }
     }
 
-    /// Among the sessions that have timed out or whose broker has crashed, the one silent for longest.
+    /// Returns a session that has timed out or whose broker has crashed, starting with the longest silent.
     pub(crate) fn expired(&self, now: Mono, timeout: Duration) -> Option<(BrokerId, Session)> {
         self.by_broker
             .iter()

@@ -1,7 +1,7 @@
 //! Keeps metadata small enough for every node to store, receive and read back.
 //!
-//! Only a decision that adds metadata is refused. Deletions, elections and the return of a broker always
-//! pass, also in a cluster that an earlier release has let grow beyond the limits.
+//! Only a decision that adds metadata is refused. Deletions, elections and the return of a broker are always
+//! accepted, even if an earlier release has let the cluster's metadata grow beyond the limits.
 
 use minikafka_metadata::{Image, MAX_RECORD_BYTES, Record, RegisterBroker, encoded_len, snapshot_len};
 use minikafka_model::ErrorCode;

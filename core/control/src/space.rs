@@ -18,7 +18,7 @@ use crate::session::{Sessions, SpaceReport};
 const MIN_TIME_WITH_SPACE: Duration = Duration::from_millis(1500);
 
 impl Draft<'_> {
-    /// Moves each partition that `leader` leads to a replica with space, if it has one in its ISR.
+    /// Moves each leadership of `leader` to an ISR member with free space, if the partition has one.
     /// `shortage` is the series of heartbeats in which the leader has reported that it cannot append.
     pub(crate) fn hand_over_leaderships(
         &mut self,

@@ -19,7 +19,7 @@ use crate::session::Sessions;
 use crate::size_limits::check_config;
 use crate::topic_name::{METADATA_TOPIC, check_topic_name, collision_key};
 
-/// Partitions that one request may create.
+/// The maximum number of partitions that one request may create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// The low bits of a topic id, which are copied from the id of the request that created the topic.
@@ -254,7 +254,7 @@ impl Draft<'_> {
         Ok(overrides)
     }
 
-    /// Draws an unused topic id. As in Kafka, it is not reserved, and its text does not start with a dash.
+    /// Generates an unused topic id. As in Kafka, it avoids reserved ids and ids that start with a dash.
     fn new_topic_id(&mut self, request_id: Option<u64>) -> TopicId {
         loop {
             let bits = with_request_bits(self.rng.wide(), request_id);
@@ -266,7 +266,8 @@ impl Draft<'_> {
         }
     }
 
-    /// The partitions of a topic without a manual assignment. Missing numbers take the controller's defaults.
+    /// Places the partitions of a topic without a manual assignment. The partition count and the replication
+    /// factor default to the controller's settings.
     fn automatic_partitions(&mut self, topic: &NewTopic) -> Result<Vec<PartitionState>, Refusal> {
         let replication_factor = topic.replication_factor.unwrap_or(self.config.default_replication_factor);
         let Some(replicas) = usize::try_from(replication_factor).ok().filter(|replicas| *replicas > 0) else {

@@ -8,7 +8,7 @@ pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Validates a topic name.
 ///
 /// # Errors
-/// Kafka's message for the invalid name.
+/// Returns Kafka's error message if the name is invalid.
 pub fn check_topic_name(name: &str) -> Result<(), String> {
     let problem = if name.is_empty() {
         "the empty string is not allowed".to_owned()

@@ -1,7 +1,7 @@
 //! Packs the records of many operations into few batches.
 //!
-//! The shard packs after each operation, and appends the batches when it is next polled. A batch is
-//! replicated entirely or not at all, so an operation whose records share one batch is atomic.
+//! The shard (`shard.rs`) packs the records after each operation, and appends the batches at its next poll. A
+//! batch is replicated entirely or not at all, so an operation whose records share one batch is atomic.
 
 use bytes::Bytes;
 use minikafka_model::WallMs;

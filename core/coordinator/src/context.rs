@@ -1,7 +1,7 @@
 //! The inputs and outputs of one operation: a request, a tick or the activation of a state machine.
 //!
-//! The shard creates a [`Context`] for each. Nothing here reaches the log or a client: the context only
-//! collects records, responses and events, which the shard takes when the operation has returned.
+//! The shard, which coordinates one partition, creates a [`Context`] for each operation. The context only
+//! collects records, responses and events. The shard appends or sends them after the operation has returned.
 
 use bytes::Bytes;
 use minikafka_metadata::{Image, PartitionState};
@@ -55,7 +55,7 @@ pub struct Context<'a, R, E> {
     pub(crate) records: Vec<KeyValue>,
     /// One producer's transactional records, or one marker. It follows `records` in the log.
     pub(crate) transactional: Option<Unwritten>,
-    /// The results of this operation's request, and of the parked ones that it has completed.
+    /// The results of this operation's request, and of the parked requests that it has completed.
     pub(crate) responses: Vec<(Ticket, Result<Outcome<R>, ErrorCode>)>,
     /// The events for the runtime to log or count.
     pub(crate) events: Vec<E>,

@@ -15,11 +15,11 @@ use minikafka_model::{Mono, Offset, SpareCapacity};
 /// Once the held responses take this many bytes, each further large response fails at once.
 const MAX_HELD_BYTES: usize = 16 << 20;
 
-/// A response, and what it waits for.
+/// A response that waits for its records to be committed.
 pub(crate) struct Held<R, W> {
     /// The log end after the response's operation. The high watermark must reach it.
     pub(crate) offset: Offset,
-    /// When the request fails instead.
+    /// When the request times out if the high watermark has not reached `offset`.
     pub(crate) deadline: Mono,
     /// What `StateMachine::response_bytes` returned, which is zero for most kinds of response.
     pub(crate) bytes: usize,

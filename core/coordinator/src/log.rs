@@ -1,8 +1,8 @@
-//! A shard's access to its partition.
+//! How a shard, the coordinator of one partition, reads and writes that partition's log.
 //!
 //! The shard sees only the [`PartitionLog`] trait, which the broker and the simulator implement with the
 //! functions here. The replica can change its role between any two calls. Each [`Append`] therefore names the
-//! leadership and the offset that it was made for, and fails if either is no longer true.
+//! leadership and the log end offset that it was made for, and fails if either has changed.
 
 use bytes::Bytes;
 use minikafka_model::batch::{
@@ -82,7 +82,7 @@ pub trait PartitionLog {
     /// Appends a batch without waiting for followers.
     ///
     /// # Errors
-    /// Nothing was appended.
+    /// Returns an error if the batch was not appended.
     fn append(&mut self, append: Append) -> Result<(), ShardError>;
 }
 
@@ -91,7 +91,7 @@ pub trait PartitionLog {
 pub struct LeaderLog {
     /// The epoch since which the replica has led without a gap.
     pub epoch: LeaderEpoch,
-    /// This broker, and the epoch that it leads now.
+    /// This broker's id and the current leader epoch.
     pub current_leader: (BrokerId, LeaderEpoch),
     /// The records below this offset are committed.
     pub high_watermark: Offset,

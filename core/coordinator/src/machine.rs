@@ -1,4 +1,4 @@
-//! The interface between a shard and a coordinator's logic.
+//! The interface between a coordinator's logic and the shard (`shard.rs`) that runs it on one partition.
 //!
 //! For each load, the shard calls `replay` with every record of the log, and then `activate`. The other
 //! methods run until the leadership ends or a write fails. The shard then drops the state machine, which
@@ -24,7 +24,7 @@ pub trait StateMachine: Sized {
     /// Something to log or count.
     type Event;
 
-    /// Replays one record. Compaction may have removed any record that a later one with its key replaces.
+    /// Replays one record. Compaction may have removed all but the latest record of each key.
     ///
     /// # Errors
     /// The record is malformed or too new, which fails the load.
@@ -54,11 +54,11 @@ pub trait StateMachine: Sized {
         cx: &mut Context<'_, Self::Response, Self::Event>,
     ) -> Result<Outcome<Self::Response>, ErrorCode>;
 
-    /// Reacts to expired timers and new metadata. It is called often, and must be cheap if there are none.
+    /// Handles expired timers and new metadata. It is called often, and must be cheap when it has no work.
     fn tick(&mut self, cx: &mut Context<'_, Self::Response, Self::Event>);
 
-    /// The approximate size of a response that can be far larger than its request, and otherwise zero. The
-    /// shard limits the total size of the responses that wait for the high watermark.
+    /// Returns the approximate size of a response if its kind can be far larger than the request, and zero
+    /// otherwise. The shard limits the total size of the responses that wait for the high watermark.
     fn response_bytes(response: &Self::Response) -> usize;
 
     /// When the next timer expires.

@@ -90,7 +90,7 @@ pub struct Shard<S: StateMachine, W> {
     phase: Phase<S>,
     /// The log as last seen, except that `end` also counts the records in `batches` and `delayed`.
     log: LeaderLog,
-    /// The log end when the load began, up to which it replays.
+    /// The log end offset when the load began. The load replays the records below it.
     loaded_end: Offset,
     /// When the high watermark last advanced or was at the log end.
     last_progress: Mono,
@@ -106,7 +106,7 @@ pub struct Shard<S: StateMachine, W> {
     held: HeldResponses<S::Response, W>,
     /// How long the next failure delays the reload.
     backoff: Duration,
-    /// What the runtime has yet to take.
+    /// The outputs that the runtime has not taken yet.
     outputs: Vec<Output<S, W>>,
 }
 
@@ -149,7 +149,7 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
     }
 
-    /// Whether no load has begun in the current leadership, if there is one.
+    /// Whether the shard is in the `Inactive` phase: the replica does not lead, or no load has begun yet.
     pub fn is_inactive(&self) -> bool {
         matches!(self.phase, Phase::Inactive)
     }
@@ -249,7 +249,7 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
     }
 
-    /// The high watermark that the shard last saw, if it waits for a higher one.
+    /// Returns the high watermark that the shard last saw, if it is active and has uncommitted records.
     pub fn lagging_high_watermark(&self) -> Option<Offset> {
         let is_waiting = self.machine().is_ok() && !self.is_committed(self.log.end);
         if is_waiting { Some(self.log.high_watermark) } else { None }
@@ -509,8 +509,7 @@ impl<S: StateMachine, W> Shard<S, W> {
         Ok(())
     }
 
-    /// Rolls back. The state may have changes that the log lacks, so it is dropped, and loaded after a
-    /// backoff.
+    /// Drops the state, which may have changes that the log lacks, and schedules a reload after a backoff.
     fn fail(&mut self, now: Mono, error: ShardError) {
         self.unload(Phase::Failed { reason: error.to_string(), retry: now.after(self.backoff) }, error);
         self.backoff = MAX_BACKOFF.min(self.backoff * 2);

@@ -35,7 +35,7 @@ impl AddressFault {
 }
 
 impl ClusterView<'_> {
-    /// One problem for each node whose address fails.
+    /// Returns one problem for each failing node and cause. Its text names the nodes that cannot connect.
     pub(crate) fn address_problems(&self) -> Vec<Problem> {
         let mut by_peer: BTreeMap<_, (&AddressFault, Vec<&Node>)> = BTreeMap::new();
         for report in self.reports {
@@ -68,13 +68,13 @@ impl ClusterView<'_> {
         report.address_faults.iter().find(|fault| fault.peer == peer && self.is_root_cause(fault))
     }
 
-    /// Whether the broker has not responded, but is known to run.
+    /// Whether the diagnostic query could not reach the broker, although the broker is known to be running.
     pub(crate) fn is_only_unreachable(&self, id: BrokerId) -> bool {
         self.address_fault(id, id).is_some_and(|fault| fault.kind == AddressFaultKind::Unreachable)
     }
 
-    /// Whether the address itself is to blame, and the fault does not merely follow from a stopped node.
-    /// Docker and Kubernetes remove the name of a node that has stopped, which is no fault of DNS.
+    /// Whether the address itself is the cause, and the fault does not merely follow from a stopped node.
+    /// Docker and Kubernetes remove the DNS name of a node that has stopped, which is not a DNS failure.
     pub(crate) fn is_root_cause(&self, fault: &AddressFault) -> bool {
         let report = self.reports.iter().find(|it| it.node.to_string() == fault.peer);
         let has_responded = report.is_some_and(|it| it.said.is_ok());

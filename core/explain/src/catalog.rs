@@ -1,4 +1,6 @@
-//! The codes of findings, worst first, each with the texts that do not depend on the case.
+//! The catalog of what `explain` can find. Each finding has a code, and fixed texts in English and Chinese.
+//!
+//! The order of the entries is the sort order of `Code`, worst first.
 
 use crate::evidence::Product;
 use crate::explanation::Cause;
@@ -60,7 +62,7 @@ macro_rules! catalog {
                 }
             }
 
-            /// The code of the finding that reports this cause, or `None` if the cause is no fault.
+            /// The code of the finding that reports this cause, or `None` if the cause is not a fault.
             pub(crate) fn of(cause: Cause) -> Option<Code> {
                 match cause {
                     $($($cause => Some(Code::$variant),)?)*
@@ -926,8 +928,8 @@ catalog! {
 }
 
 impl Code {
-    /// Returns the fix, in English and Chinese, that replaces the entry's own on this product. That is needed
-    /// where the entry names a setting which the product lacks.
+    /// Returns a fix for this product, in English and Chinese, if the catalog's fix names a setting that the
+    /// product lacks. Returns `None` if the catalog's fix applies.
     pub(crate) fn fix_on(self, product: Product) -> Option<(&'static str, &'static str)> {
         match (self, product) {
             (_, Product::Minikafka) => None,
