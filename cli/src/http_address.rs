@@ -1,4 +1,4 @@
-//! What commands need to reach the HTTP server of a node or of the web UI.
+//! Finds the address and the token with which commands reach the HTTP server of a node or of the web UI.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 

@@ -60,7 +60,7 @@ fn main() -> ExitCode {
         log_config_warnings();
     }
 
-    // These commands choose their own exit codes. A container exits with its node's.
+    // These commands choose their own exit codes. For example, a container returns its node's exit code.
     if let Command::Container(args) = &arguments.command {
         return container::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     if let Command::Up(args) = &arguments.command
         && !args.background
     {
-        // `up` itself reports an invalid shape.
+        // Invalid node counts are ignored here, because `up` itself reports them.
         if let Ok(shape) = up::resolved_shape(args) {
             commands::warn_for_cluster(args, shape);
         }
@@ -146,7 +146,7 @@ fn log_config_warnings() {
     tracing_subscriber::registry().with(stderr).with(filter).init();
 }
 
-/// Runs a subcommand. Before an action that cannot be undone, it confirms which cluster is meant.
+/// Runs a subcommand. Before an action that cannot be undone, it may ask the user to confirm the cluster.
 fn run(command: &Command) -> Outcome {
     if let Some((action, connection)) = command.irreversible_action().zip(command.connection()) {
         connection.confirm_cluster(action)?;

@@ -1,5 +1,5 @@
-//! Adds "did you mean" to a failure about a topic or a config key. Brokers cannot, because they use Kafka's
-//! messages.
+//! Adds "did you mean" to a failure about a topic or a config key. Brokers cannot add this hint, because they
+//! use Kafka's error messages.
 
 use minikafka_command::{Connection, Failure, Kind, connect, run};
 use minikafka_model::config::{misspelled_key, topic_keys};
@@ -22,7 +22,7 @@ pub(crate) fn add_hint(failure: Failure, connection: &Connection) -> Failure {
     }
 }
 
-/// The topic that a message is about. The client's errors name their subject only as text, such as `topic orders`.
+/// Extracts the topic from a message. The client's errors name it only as text, such as `topic orders`.
 fn named_topic(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once("topic ")?;
     rest.split([' ', ':']).next()

@@ -1,4 +1,4 @@
-//! The permissions that each command needs, for the hint after a denial.
+//! The permissions that each command needs. They are shown as a hint when authorization fails.
 
 use minikafka_bench::Bench;
 use minikafka_command::Permission;
@@ -8,7 +8,7 @@ use minikafka_model::acl::Operation::{
 
 use crate::args::{Cluster, Command, ConfigEntity, Configs, Group, Leader, Partition, Quorum, Topic};
 
-/// The topic names for a command that learns from the cluster which topics it concerns.
+/// Stands for the topics of a command that gets them from the cluster, and not from its arguments.
 const UNKNOWN_TOPICS: [&str; 0] = [];
 
 /// Returns what the command needs. The list is empty for commands whose needs vary or that need nothing.

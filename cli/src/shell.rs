@@ -1,4 +1,4 @@
-//! Paths in commands that the user pastes into a shell.
+//! Quotes paths for the printed commands that the user pastes into a shell.
 
 use std::path::Path;
 

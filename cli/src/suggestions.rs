@@ -1,4 +1,5 @@
-//! Suggestions for likely guesses at a command, where similar spelling is no guide.
+//! Suggests the right command when the user guesses a wrong one, such as `minikafka start` for
+//! `minikafka up`. clap itself suggests only similar spellings.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 

@@ -3,7 +3,7 @@
 use comfy_table::presets;
 use minikafka_command::printable;
 
-/// A table without borders. Each cell stays on one line, whatever a client put in it.
+/// A table without borders. Each cell stays on one line, even if its text has line breaks.
 pub(crate) struct Table(comfy_table::Table);
 
 impl Table {

@@ -64,7 +64,7 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     let recording = args.replay.as_deref().map(read_recording).transpose()?;
 
     let listener = match listen(&args.listen) {
-        // A running cluster may have the default port. A replay can use any other.
+        // A running cluster may be using the default port. A replay then takes any free port.
         Err(_) if recording.is_some() && args.listen == DEFAULT_LISTEN => listen("127.0.0.1:0")?,
         result => result?,
     };
@@ -90,7 +90,7 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     };
     for (id, address) in &args.node {
         let http = node_client(address, &settings)?.with_token(token.as_deref());
-        // The node's first report has its real role.
+        // The role is a placeholder until the node first reports its state.
         server.add_node(*id, Role::default(), Agent::new(http, None));
     }
     if let Some(address) = &args.agents {
@@ -202,7 +202,7 @@ fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {
         read_text(file).map_err(|it| Failure::usage(format!("cannot read {}: {it}", file.display())))?;
     let mut settings = properties::parse(&text);
     let mut providers = ConfigProviders::default();
-    // The entries that configure a provider are no client settings.
+    // The entries that configure a provider are not client settings.
     settings.retain(|(_, key, value)| !providers.set(key, value));
     let resolve = |(line, key, value): (usize, String, String)| match providers
         .resolve(&value, &|it| std::env::var(it).ok())

@@ -5,7 +5,7 @@
 //! line of JSON.
 //!
 //! The web UI polls the nodes itself, but asks `up` to start and signal them. A node exits with its parent,
-//! so one that this process had started would not survive a failure of the web UI.
+//! so a node that this process had started would not survive a failure of the web UI.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsFd;
@@ -29,8 +29,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::args::SchemaSources;
 
-/// What the web UI needs from `up`. It is sent over the socket, because other users could see its secrets on
-/// a command line.
+/// What the web UI needs from `up`. The settings are sent over the socket, because other users could see the
+/// secrets in them on a command line.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) lab: bool,
@@ -71,8 +71,7 @@ pub(crate) enum Response {
     Failed(String),
 }
 
-/// The connection to `up`. Calls block, but only briefly, because `up` needs just a system call to handle
-/// one.
+/// The connection to `up`. Calls block, but only briefly, because `up` handles each with just a system call.
 struct Parent(BufReader<UnixStream>);
 
 impl Parent {
@@ -116,7 +115,7 @@ impl Supervisor for NodeOfParent {
     }
 }
 
-/// Ties this process to `up`, takes over the two sockets, and receives the settings.
+/// Makes this process exit when `up` does, takes over the two sockets, and receives the settings.
 fn connect_to_parent(supervisor: u32) -> io::Result<(Settings, Listener, Parent)> {
     minikafka_node::end_with_parent(supervisor)?;
     let listener = Listener::from_std(io::stdout().as_fd().try_clone_to_owned()?.into())?;
@@ -143,6 +142,7 @@ pub(crate) async fn run(supervisor: u32) -> Outcome {
         allowed_hosts: Vec::new(),
         assets: settings.assets,
     };
+
     let server = Server::start_with_key(listener, options, settings.key);
     parent.call(Request::Serving { rule_owner: server.lab().rule_owner() }).map_err(Failure::error)?;
     let parent = Arc::new(Mutex::new(parent));

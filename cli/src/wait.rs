@@ -72,8 +72,8 @@ pub(crate) fn run(args: &Wait) -> Outcome {
     })
 }
 
-/// Repeats `check` until the condition holds, and returns its text. A timeout reports the last reason why it
-/// did not.
+/// Repeats `check` until the condition holds, and returns its text. After a timeout, the error has the last
+/// reason why the condition did not hold.
 async fn poll(
     timeout: Option<Duration>,
     mut check: impl AsyncFnMut() -> Outcome<ConditionState>,
@@ -122,8 +122,8 @@ async fn poll_cluster(
     .await
 }
 
-/// Returns the connection to the cluster that the flags name, or else to that of `--data-dir` or this
-/// directory.
+/// Returns the connection settings. If the flags name no cluster, they are for the local cluster in
+/// `--data-dir` or in the default data directory.
 fn connection(args: &Brokers) -> Outcome<Connection> {
     let flags = Connection { timeout: Some(REQUEST_TIMEOUT), ..args.connection.clone() };
     if flags.names_cluster() {
@@ -147,7 +147,7 @@ async fn check_healthy(client: &Client, flags: &Connection) -> Outcome<Condition
     }
 
     // Check the ISRs too. Up to release 0.3.0 the diagnosis ignores replicas that are out of sync, and this
-    // command is used during an upgrade from there.
+    // command is used to upgrade such a cluster.
     for topic in client.admin().describe_all_topics().await?.topics.values() {
         for partition in topic.partitions.values() {
             let health = PartitionHealth {

@@ -74,7 +74,7 @@ impl ClientBuilder {
     }
 
     /// Sets a function that chooses the partition of each record that names none. If it returns `None`, the
-    /// key `partitioner` decides. It runs once per record inside `send`, so it must not block.
+    /// `partitioner` setting decides. The function runs once per record inside `send`, so it must not block.
     ///
     /// A panic, or a partition that the topic lacks, fails that `send` with
     /// [`EnqueueError::Partitioner`](crate::EnqueueError::Partitioner).
@@ -123,7 +123,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Neither logs nor prints warnings about settings, for a program that handles [`Client::warnings`].
+    /// Stops warnings about settings from being logged or printed. [`Client::warnings`] still returns them.
     pub fn quiet(mut self) -> ClientBuilder {
         self.settings.extras.warnings.quiet = true;
         self
@@ -229,8 +229,9 @@ impl Client {
         &self.shared.extras.warnings.texts
     }
 
-    /// Connects now, to detect an unreachable cluster early. It tries each bootstrap server once, and again
-    /// within `socket.connection.setup.timeout.ms` if one has neither refused nor responded.
+    /// Connects now, to detect an unreachable cluster early. It fails at once if all bootstrap servers refuse
+    /// the connection. If one does not respond, all are retried for up to
+    /// `socket.connection.setup.timeout.ms`.
     ///
     /// # Errors
     /// [`Error::Unreachable`] with the reason for every address, or [`Error::Authentication`].
@@ -267,7 +268,7 @@ impl Client {
         GroupConsumerBuilder::new(self.shared.clone())
     }
 
-    /// Starts to configure a member of the share group `group.id`.
+    /// Returns a builder for a consumer that joins the share group `group.id`.
     pub fn share_consumer(&self) -> ShareConsumerBuilder {
         ShareConsumerBuilder::new(self.shared.clone())
     }

@@ -2,8 +2,8 @@
 //!
 //! Compose files that were written for other Kafka images often set only `advertised.listeners`, or no
 //! listener at all. [`complete`] fills in `listeners`, the controller listener, the protocol map and the
-//! inter-broker listener. For a single node, other functions here add a loopback listener, or move internal
-//! traffic to one.
+//! inter-broker listener. For a single node, other functions here may add a loopback listener and move
+//! internal traffic to it.
 
 use minikafka_model::config::SecurityProtocol;
 
@@ -33,7 +33,7 @@ pub(super) fn is_loopback(host: &str) -> bool {
     ["localhost", "127.0.0.1", "[::1]"].contains(&host)
 }
 
-/// Whether this combined node is the only voter, and knows itself by a loopback address.
+/// Whether this is a combined node that `controller.quorum.voters` lists alone, with a loopback address.
 pub(super) fn is_only_local_voter(sources: &Sources, role: Role) -> bool {
     let voters = sources.key(VOTERS).unwrap_or_default();
     let host = voters.split_once('@').and_then(|(_, address)| address.rsplit_once(':'));
@@ -139,7 +139,8 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
     }
 }
 
-/// Returns the user's listeners. Without any, the node binds the ports that it advertises, or Kafka's usual one.
+/// Returns `listeners`, after deriving it if it is unset. The node then binds the ports that it advertises. A
+/// broker that advertises none binds `port`, which defaults to 9092.
 fn derive_listeners(sources: &mut Sources, role: Role) -> String {
     // `port` is from before Kafka 3.
     let port = sources.take_key("port").unwrap_or_else(|| KAFKA_PORT.to_owned());
@@ -161,7 +162,7 @@ fn add_controller_listener(sources: &mut Sources, name: &str, id: &str, user_set
     let port = own_address.and_then(|address| address.rsplit(':').next()?.parse().ok());
 
     // A configuration that was written for ZooKeeper mode runs as a single node. No other node connects to
-    // its controller, so that listens on loopback only.
+    // its controller, so the controller listens on loopback only.
     let is_for_zookeeper = sources.is_derived("process.roles")
         && voters.is_empty()
         && (user_set_listeners || sources.key("zookeeper.connect").is_some());
@@ -194,7 +195,7 @@ fn derive_advertised_listeners(sources: &mut Sources, role: Role, host: &str, us
     }
 }
 
-/// The listeners other than the controller's, with `port` in place of their own if it is given.
+/// Returns `listeners` without the controller listeners. If `port` is given, it replaces each one's port.
 fn broker_listeners(sources: &Sources, port: Option<&str>) -> String {
     let listeners = sources.key(LISTENERS).unwrap_or_default();
     let entries: Vec<String> = split_listeners(&listeners)
@@ -236,7 +237,8 @@ fn derive_inter_broker_listener(sources: &mut Sources) {
     sources.set(INTER_BROKER, name);
 }
 
-/// Adds a PLAINTEXT listener, by default on the first port from 9093 that is neither bound nor advertised.
+/// Adds a listener, and returns it as `NAME://host:port`. It is PLAINTEXT unless the protocol map says
+/// otherwise. The default port is the first from 9093 that is neither bound nor advertised.
 fn add_listener(sources: &mut Sources, name: &str, host: &str, port: Option<u16>) -> String {
     let [listeners, advertised] = [LISTENERS, ADVERTISED].map(|key| sources.key(key).unwrap_or_default());
     let taken = || split_listeners(&listeners).chain(split_listeners(&advertised));
@@ -248,7 +250,7 @@ fn add_listener(sources: &mut Sources, name: &str, host: &str, port: Option<u16>
     listener
 }
 
-/// Adds a listener to the user's protocol map, unless it is there.
+/// Adds `NAME:PLAINTEXT` to the protocol map, if there is a map and it lacks this listener.
 fn map_to_plaintext(sources: &mut Sources, name: &str) {
     let Some(map) = sources.key(PROTOCOL_MAP) else { return };
     let mut names = map.split(',').filter_map(|entry| entry.split(':').next());
@@ -265,7 +267,7 @@ pub(super) fn controller_listener(sources: &Sources) -> Option<(String, String, 
 }
 
 /// Whether the user means to restrict access: there is an authorizer and a secured listener, and anonymous
-/// clients are no super users.
+/// clients are not super users.
 fn restricts_access(sources: &Sources) -> bool {
     sources.key("authorizer.class.name").is_some()
         && !sources.key("super.users").is_some_and(|users| users.contains("User:ANONYMOUS"))

@@ -1,8 +1,9 @@
 //! `minikafka container`: the entry point (PID 1) of a container.
 //!
 //! It derives the configuration from the environment, starts the node as a child, forwards signals, reaps
-//! orphaned processes, and exits with the node's exit code. With `MINIKAFKA_LAB` it also lets a UI server
-//! watch, stop and start the node, and with `MINIKAFKA_UI_PORT` it starts a UI server of its own.
+//! orphaned processes, and exits with the node's exit code. With `MINIKAFKA_LAB` it also lets the *lab*, the
+//! fault injection of a UI server, watch, stop and start the node. With `MINIKAFKA_UI_PORT` it starts a UI
+//! server of its own.
 
 mod bitnami;
 mod dynamic_quorum;
@@ -58,6 +59,7 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
         let text = without_secrets(&settings.properties)?;
         return io::stdout().write_all(text.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
+
     write_client_files(&settings.client_properties);
     let lab_server = args.lab.as_ref().filter(|address| !address.is_empty());
     let lab = lab_server.and_then(|address| LabLink::new(address, &settings, &env));
@@ -73,7 +75,7 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let code = runtime.block_on(supervise(node, lab));
-    // The lab agent may be blocked in a DNS lookup, for which dropping the runtime would wait.
+    // Dropping the runtime would wait for the lab agent, which may be blocked in a DNS lookup.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
 }
@@ -86,7 +88,7 @@ fn node_config(settings: &Settings, env: &BTreeMap<String, String>) -> Option<Re
     load_config_text("", &settings.properties, env, &[]).ok().map(|loaded| loaded.resolved)
 }
 
-/// Writes the client files that Bitnami's image provides, unless they exist or the image has no place for them.
+/// Writes the client configs that Bitnami's image provides, unless they exist or cannot be created.
 fn write_client_files(text: &str) {
     for name in ["producer.properties", "consumer.properties"] {
         let path = Path::new(bitnami::CONFIG_DIRECTORIES[1]).join(name);
@@ -120,7 +122,7 @@ fn without_secrets(text: &str) -> Outcome<String> {
     Ok(lines.concat())
 }
 
-/// The name and the text of the mounted configuration.
+/// Returns the path and the text of the mounted configuration, if there is one.
 fn read_mounted_config(path: Option<&Path>) -> Outcome<Option<(String, String)>> {
     let directories = [MOUNTED].into_iter().chain(bitnami::CONFIG_DIRECTORIES);
     let found = directories.map(|it| Path::new(it).join("server.properties")).find(|it| it.is_file());
@@ -162,8 +164,7 @@ impl LabLink {
     }
 }
 
-/// Starts the node, forwards signals to it and reaps children, until the container should exit with the
-/// returned code.
+/// Starts the node, forwards signals to it and reaps children. Returns the container's exit code.
 async fn supervise(node: NodeProcess, lab: Option<LabLink>) -> io::Result<u8> {
     // Signal handlers are installed before the child starts, so that no signal is lost.
     let mut child_exited = signal(SignalKind::child())?;

@@ -14,7 +14,7 @@ use super::settings::Settings;
 const STOPPED_BY_LAB: &str =
     "INFO The lab stopped this node. Start it from the lab, or restart the container.";
 
-/// Starts, signals and reaps the node, for both the entry point and the lab.
+/// Starts, signals and reaps the node, for both the entry point and the lab (see `LabLink`).
 pub(super) struct NodeProcess {
     program: Program,
     settings: Settings,
@@ -25,7 +25,7 @@ pub(super) struct NodeProcess {
 
 #[derive(Default)]
 struct State {
-    /// Set until the process is reaped.
+    /// The node's process id, from its start until it is reaped.
     pid: Option<Pid>,
     exit: Option<ExitStatus>,
     /// Whether the lab has stopped the node. The container then keeps running, so that the lab can start it
@@ -67,8 +67,8 @@ impl NodeProcess {
         }
     }
 
-    /// Returns the container's exit code once the node has exited, unless the lab stopped it. That is the
-    /// node's own code, or 128 plus the signal number, as in a shell.
+    /// Returns the container's exit code once the node has exited, unless the lab stopped it. The result is
+    /// the node's own exit code, or 128 plus the signal number, as in a shell.
     pub(super) fn exit_code(&self) -> Option<u8> {
         let state = self.state.lock();
         if state.stopped_by_lab {

@@ -1,7 +1,7 @@
 //! Chooses the program that runs a container's node.
 //!
-//! The full image has `minikafka-broker` and `minikafka-controller` beside `minikafka`, and a node with one role runs
-//! that role's binary. A combined node runs a subcommand of `minikafka`, and so does any node where they are missing.
+//! The full image has `minikafka-broker` and `minikafka-controller` beside `minikafka`, and a node with one
+//! role runs that role's binary. A combined node, or one whose binary is missing, runs `minikafka` itself.
 
 use std::io;
 use std::path::{Path, PathBuf};

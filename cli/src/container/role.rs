@@ -5,7 +5,7 @@
 pub(crate) enum Role {
     Broker,
     Controller,
-    /// Both in one process.
+    /// A combined node: a broker and a controller in one process.
     Node,
 }
 

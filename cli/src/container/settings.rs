@@ -141,8 +141,8 @@ fn complete_node_id(sources: &mut Sources) -> String {
     sources.get_or_set("node.id", &id)
 }
 
-/// Sets `log.dirs` if the user has named no directory. It is Bitnami's volume if one is mounted, unless the
-/// usual directory already holds data.
+/// Sets `log.dirs` if the user has named no directory. The default is `DATA`. If Bitnami's volume is mounted
+/// and `DATA` has not been used yet, that volume is chosen instead.
 fn complete_log_dirs(sources: &mut Sources) {
     if sources.key("log.dir").is_none() {
         let mounted =
@@ -188,9 +188,9 @@ fn default_to_single_voter(sources: &mut Sources, role: Role, id: &str, host: &s
 }
 
 /// Turns off the wait for more brokers if no other container can join. A broker that has just started
-/// normally waits for others before it gives an internal topic fewer replicas than the default, which would
-/// delay the first group and transaction. The replication factors are left unset, because brokers that share
-/// this one's loopback interface could still join.
+/// normally waits for others before it gives an internal topic fewer replicas than the default. Here, that
+/// wait would only delay the first group and the first transaction. The replication factors are left unset,
+/// because brokers that share this one's loopback interface could still join.
 fn skip_wait_for_brokers(sources: &mut Sources, role: Role) {
     let expects_others = sources.key("default.replication.factor").is_some_and(|factor| factor != "1");
     if listeners::excludes_other_containers(sources, role) && !expects_others {
@@ -213,7 +213,7 @@ fn translate_create_topics(sources: &mut Sources) {
     }
 }
 
-/// Removes variables from the node's environment that it has no use for: those for the JVM or another image
+/// Removes the variables that the node does not use from its environment: those for the JVM or another image
 /// (with a warning), those for ZooKeeper mode, and empty ones.
 fn drop_unused_variables(sources: &mut Sources) {
     let names_jaas_file = JaasFile::from_environment(&|name| sources.variable(name)).is_some();

@@ -39,7 +39,7 @@ pub(super) struct Sources {
     pub(super) warnings: Vec<String>,
 }
 
-/// `NAME://host:port` entries as (name, host, port).
+/// Splits a list of `NAME://host:port` entries into (name, host, port). Malformed entries are skipped.
 pub(super) fn split_listeners(listeners: &str) -> impl Iterator<Item = (&str, &str, &str)> {
     listeners.split(',').filter_map(|entry| {
         let (name, address) = entry.trim().split_once("://")?;
@@ -107,7 +107,7 @@ impl Sources {
         self.key(key)
     }
 
-    /// The values of all keys with this ending, with or without a listener's prefix.
+    /// Returns the values of all keys that end in `ending`, including keys with a listener's prefix.
     pub(super) fn values_of_keys_ending(&self, ending: &str) -> Vec<String> {
         let given = self.env.keys().filter_map(|name| key_of_variable(name)).chain(self.file.keys().cloned());
         let keys = given.chain(self.derived.iter().map(|(key, _)| key.clone()));
@@ -174,7 +174,8 @@ impl Sources {
         names.split(',').any(|name| name.trim().eq_ignore_ascii_case(listener))
     }
 
-    /// The protocol of a listener: from the map, else by its name, else PLAINTEXT.
+    /// Returns a listener's protocol from the protocol map. A listener that is not in the map uses the
+    /// protocol with the same name, or else PLAINTEXT.
     pub(super) fn protocol(&self, listener: &str) -> SecurityProtocol {
         let map = self.key(PROTOCOL_MAP).unwrap_or_default();
         let mut entries = map.split(',').filter_map(|entry| entry.split_once(':'));
@@ -182,7 +183,7 @@ impl Sources {
         SecurityProtocol::from_name(mapped.map_or(listener, |(_, protocol)| protocol)).unwrap_or_default()
     }
 
-    /// The names of this node's listeners whose protocol is `wanted`.
+    /// Returns the names of this node's listeners whose protocol satisfies `wanted`.
     pub(super) fn listeners_with(&self, wanted: fn(SecurityProtocol) -> bool) -> Vec<String> {
         let listeners = self.key("listeners").unwrap_or_default();
         split_listeners(&listeners)

@@ -84,7 +84,7 @@ fn has_placeholder(env: &BTreeMap<String, String>, file: &str, variable: &str) -
 }
 
 /// Guesses which variable was meant by an unknown name, given without [`PREFIX`]. It tries a node's setting,
-/// then a known variable with similar spelling, then one of the web UI.
+/// then a known variable with similar spelling, then the web UI's variables.
 fn suggestion(suffix: &str) -> Option<String> {
     let sets_key = |name: &String| key_of_variable(name).is_some_and(|key| broker_key(&key).is_some());
     let setting = [format!("KAFKA_{PREFIX}{suffix}"), format!("KAFKA_{suffix}")].into_iter().find(sets_key);

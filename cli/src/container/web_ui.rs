@@ -1,7 +1,7 @@
-//! The web UI that `MINIKAFKA_UI_PORT` asks for. It is a child process, so its failure stops no node.
+//! The web UI that `MINIKAFKA_UI_PORT` enables. It is a child process, so the node survives its failure.
 //!
-//! It polls the HTTP servers of all nodes, which is why each node of a cluster needs the variable. It has no lab,
-//! and is read-only unless `MINIKAFKA_UI_KEY` is set.
+//! It polls the HTTP servers of all nodes, which is why each node of a cluster needs the variable. It cannot
+//! inject faults, and is read-only unless `MINIKAFKA_UI_KEY` is set.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -26,7 +26,7 @@ const KEY_LENGTHS: RangeInclusive<usize> = 16..=256;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WebUi {
     port: u16,
-    /// This container's node, as `minikafka ui --node` takes it.
+    /// This container's node as an argument of `minikafka ui --node`, such as `1@127.0.0.1:9644`.
     node: String,
 }
 
@@ -54,7 +54,8 @@ fn check_key(key: &str) -> Result<(), String> {
     ))
 }
 
-/// The fixed key in this process's environment. There is no flag for it, because other users can see a command line.
+/// Reads and validates the key in `MINIKAFKA_UI_KEY`, which replaces a random key. There is no flag for it,
+/// because other users can see a command line.
 pub(crate) fn fixed_key() -> Result<Option<String>, String> {
     let key = std::env::var(KEY_VARIABLE).unwrap_or_default().trim().to_owned();
     if key.is_empty() { Ok(None) } else { check_key(&key).map(|()| Some(key)) }
@@ -134,6 +135,7 @@ fn open_http_to_other_nodes(sources: &mut Sources) {
                 .to_owned(),
         );
     } else {
+        // Keep the port and drop the host, which gives `:9644`.
         sources.set(HTTP_LISTEN, CONTAINER_HTTP.trim_start_matches("127.0.0.1"));
     }
 }
@@ -143,7 +145,7 @@ fn is_enabled(sources: &Sources, key: &str) -> bool {
 }
 
 impl WebUi {
-    /// Starts the process, which ends with this one. The entry point reaps it like an orphan.
+    /// Starts the web UI's process, which exits when the entry point does. It is reaped like an orphan.
     pub(super) fn start(&self, token: Option<&str>) -> io::Result<()> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["ui", "--listen", &format!(":{}", self.port), "--node", &self.node]);

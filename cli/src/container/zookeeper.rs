@@ -1,7 +1,7 @@
 //! Handles a configuration that was written for ZooKeeper mode, by running it as a cluster of one node.
 //!
-//! That is wrong if there are other brokers. The configuration does not list them, so this module looks for
-//! signs of them, and then explains how to convert the Compose file.
+//! With several brokers, each would become a separate cluster. The configuration does not list the other
+//! brokers, so this module looks for signs of them, and then explains how to convert the Compose file.
 
 use std::net::ToSocketAddrs;
 use std::path::Path;
@@ -33,9 +33,8 @@ const CONTROLLER_KEYS: [&str; 6] = [
 const FIRST_CONTROLLER_ID: u32 = 9001;
 const ZOOKEEPER_PORT: u16 = 2181;
 
-/// Fails if this seems to be one of several brokers, unless it has run before. Otherwise it warns that
-/// ZooKeeper is not used. `connect` is `zookeeper.connect`, and `has_id` says whether the user has chosen
-/// `id`.
+/// Fails if this broker has never run and seems to be one of several. Otherwise it warns that ZooKeeper is
+/// not used. `connect` is `zookeeper.connect`, and `has_id` says whether the user has chosen `id`.
 pub(super) fn require_single_broker(
     sources: &mut Sources,
     connect: &str,

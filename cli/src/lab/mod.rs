@@ -1,4 +1,7 @@
-//! `minikafka lab`: sends actions to the UI server, and prints their results.
+//! `minikafka lab`: injects faults into a cluster, such as a killed node or a failed request.
+//!
+//! The *lab* is the part of the cluster's UI server that carries out these actions. Most subcommands send it
+//! a request over HTTP, and print the result.
 
 mod disk;
 mod groups;
@@ -20,7 +23,7 @@ pub(crate) async fn run(args: &Lab) -> Outcome {
     let server = || LabServer::find(&args.address);
     let output = args.output;
 
-    // The actions on groups share the last line. Every other subcommand returns from its arm.
+    // The subcommands for groups only build an action, which is sent below. All others return here.
     let action = match &args.command {
         LabCommand::Disk(disk) => return disk::run(disk, &args.address.data_dir, output),
         LabCommand::Scenario(flags) => return scenario::run(flags, &args.address, output).await,

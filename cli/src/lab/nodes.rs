@@ -1,7 +1,7 @@
 //! `minikafka lab status`, and the lab's actions on nodes, such as `kill`, `pause` and `heal`.
 //!
-//! The server responds to an action with a record of it. That includes *predictions*: what the cluster is
-//! expected to do next, and when.
+//! The server responds to an action with a record of it. The record includes *predictions*: what the cluster
+//! is expected to do next, and when.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -102,6 +102,7 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
     let Some((mut action, target)) = action_of_command(&args.command) else {
         return print_status(&server.url, &server.get("/v1/snapshot").await?, args.output);
     };
+
     if let Some(number) = action.controller {
         action.controller = Some(node_id(server, NodeName::Controller(number)).await?);
     }
@@ -177,8 +178,8 @@ async fn heal(server: &LabServer, args: &Lab) -> Outcome {
     match healed {
         Ok(record) if args.output == Output::Json => print_line(&record.to_string()),
         Ok(_) => print_line("heal: all nodes\n  the cluster is healthy, and has its preferred leaders"),
-        // The faults were removed, but the cluster did not become healthy in time. Without `--wait` that is
-        // only a warning, and the latest action record is printed, which is that of this heal.
+        // The faults were removed, but the cluster did not become healthy in time. Without `--wait` this is
+        // only a warning. Print the record of this heal, which is the latest action.
         Err(failure) if failure.kind() == Kind::TimedOut && !args.wait => {
             errln!("warning: {}", failure.message());
             let record = get_tables(server).await?.actions.into_values().max_by_key(|it| it["id"].as_u64());
@@ -202,6 +203,7 @@ async fn resolve_target(server: &LabServer, target: &Target) -> Outcome<Vec<i32>
         return Ok(ids);
     };
     let tables = get_tables(server).await?;
+    // The coordinator is the leader of the group's partition of `__consumer_offsets`.
     match tables.partitions.values().filter(|row| row["topic"] == OFFSETS_TOPIC).count() {
         0 => Err(Failure::of(Kind::NotFound, "there is no coordinator yet, because no group has been used")),
         count => {
@@ -227,7 +229,8 @@ async fn node_id(server: &LabServer, name: NodeName) -> Outcome<i32> {
     })
 }
 
-/// Translates a subcommand that acts on a node. The caller resolves the target, and fills in `node`.
+/// Returns the action and the target of a subcommand, or `None` if it does not act on a node. The caller
+/// resolves the target, and fills in the action's `node`.
 fn action_of_command(command: &LabCommand) -> Option<(Action, &Target)> {
     let mut peer = None;
     let mut controller = None;
@@ -326,6 +329,7 @@ fn print_status(ui: &str, snapshot: &Snapshot, output: Output) -> Outcome {
         let status = Status { ui, health, cluster, nodes, partitions, producing_to, holds };
         return print_line(&serde_json::to_string(&status).map_err(Failure::error)?);
     }
+
     let mut table = Table::new(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
     for node in tables.nodes.values() {
         let faults: Vec<_> = items(&node["faults"]).map(fault_name).collect();

@@ -50,6 +50,7 @@ pub(super) async fn run(args: &LabScenario, address: &LabAddress, output: Output
         return Err(Failure::of(Kind::NotFound, format!("there is no scenario {name:?}"))
             .hint(format!("{guess}`minikafka lab scenario` lists them")));
     }
+
     let mut signals = StopSignals::install()?;
     let running = if args.combined { None } else { running_lab(address).await? };
     let work = async {
@@ -65,6 +66,7 @@ pub(super) async fn run(args: &LabScenario, address: &LabAddress, output: Output
         outcome = Box::pin(work) => return outcome,
         () = signals.recv() => {}
     }
+
     let interrupted = Failure::of(Kind::Interrupted, "interrupted");
     let Some(server) = &running else { return Err(interrupted) };
     server.cancel_scenario().await?;
@@ -84,7 +86,8 @@ fn list(language: Language, output: Output) -> Outcome {
     })
 }
 
-/// Returns the lab that the flags name, or that of the data directory's cluster if it runs with `--lab`.
+/// Returns the server that `--ui` or `--address-file` names. Without those flags, returns the server of the
+/// cluster in the data directory, if that cluster runs with `--lab`.
 async fn running_lab(address: &LabAddress) -> Outcome<Option<LabServer>> {
     let is_named = address.ui.is_some() || address.address_file.is_some();
     if !is_named && supervisor_pid(&address.data_dir)?.is_none() {
@@ -107,7 +110,7 @@ enum Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Lists the scenarios. It makes the lab poll the nodes first, because the steps depend on their roles.
+    /// Lists the scenarios. The lab first polls the nodes, because the steps depend on their roles.
     async fn scenarios(self) -> Outcome<Vec<Description>> {
         match self {
             Self::Local(lab) => {

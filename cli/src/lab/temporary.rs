@@ -1,4 +1,4 @@
-//! A lab cluster that lasts for one scenario.
+//! The temporary cluster that `minikafka lab scenario` starts if it does not use a running cluster.
 
 use std::sync::Arc;
 

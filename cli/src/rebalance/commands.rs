@@ -1,5 +1,5 @@
-//! The entry points of `cluster drain`, `balance` and `remove`: their checks before and after the moves,
-//! which [`Mover`] carries out.
+//! The entry points of `cluster drain`, `balance` and `remove`. They make the checks before and after the
+//! moves, and [`Mover`] carries out the moves themselves.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::report::{Done, Event};
 use super::snapshot::Snapshot;
 use crate::args::{ClusterBalance, ClusterDrain, ClusterRemove};
 
-/// `minikafka cluster drain`: cordons brokers, and moves all their replicas away.
+/// `minikafka cluster drain`: cordons brokers (see `cordon.rs`), and moves all their replicas away.
 pub(crate) fn drain(ClusterDrain { brokers, options }: &ClusterDrain) -> Outcome {
     run(Box::pin(async {
         let client = connect(&options.connection, &[]).await?;
@@ -82,7 +82,7 @@ pub(crate) fn balance(ClusterBalance { replication_factor, options }: &ClusterBa
 }
 
 /// Elects the preferred leader wherever another replica leads, and returns the number of new leaders. A
-/// reassignment does not do that: it leaves the leader in place if that remains a replica.
+/// reassignment alone does not change the leader, as long as the leader remains a replica.
 async fn elect_preferred_leaders(admin: &Admin, snapshot: &Snapshot) -> Outcome<usize> {
     let displaced = snapshot.assignment.iter().filter(|(key, ids)| snapshot.leaders.get(key) != ids.first());
     let displaced = Vec::from_iter(displaced.map(|(key, _)| key.clone()));

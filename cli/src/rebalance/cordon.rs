@@ -15,8 +15,8 @@ use super::snapshot::{Snapshot, is_cordoned};
 use crate::commands::versions;
 
 impl Mover<'_> {
-    /// Cordons the drained brokers, and runs `work`. The cordons stay afterwards, unless `work` is refused
-    /// before anything has moved. Then those that this call has added are lifted.
+    /// Cordons the drained brokers, and runs `work`. If `work` is refused before anything has moved, the
+    /// cordons that this call has added are lifted. Otherwise they stay.
     pub(super) async fn with_cordons<T>(
         &self,
         snapshot: &Snapshot,
@@ -62,8 +62,8 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// Whether a broker is cordoned, or `None` if that cannot be found out. Only a broker itself describes
-    /// its configs, so for one that is down, the other brokers are asked.
+    /// Whether a broker is cordoned, or `None` if that cannot be found out. Only the broker itself can
+    /// describe its configs. If it is down, this uses the other brokers' `versions` query instead.
     async fn is_cordoned(&self, snapshot: &Snapshot, id: BrokerId) -> Option<bool> {
         if snapshot.running.contains(&id) {
             return is_cordoned(self.admin, id).await.ok();

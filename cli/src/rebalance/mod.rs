@@ -1,4 +1,4 @@
-//! `minikafka cluster drain`, `balance` and `remove`.
+//! `minikafka cluster drain`, `balance` and `remove`, which move replicas between brokers.
 //!
 //! The commands keep no state of their own. They wait for the moves in progress and then plan from what the
 //! cluster reports, so an interrupted command can simply be repeated.

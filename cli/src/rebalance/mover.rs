@@ -18,7 +18,7 @@ use crate::args::MoveOptions;
 use crate::commands::{missed_targets, progress};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The most partitions in one request. This keeps the metadata that a request adds well below the limit.
+/// The most partitions in one request. Its metadata then stays well below the controller's size limit.
 pub(super) const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// Moves partitions towards one [`Goal`].
@@ -128,7 +128,7 @@ impl<'a> Mover<'a> {
         }
     }
 
-    /// Throttles the replication for these moves, if the command has a rate.
+    /// Throttles the replication for these moves, if `--throttle` was given.
     async fn throttle(&self, targets: &Assignment) -> Outcome {
         if let Some(rate) = self.options.throttle {
             throttle::set(self.admin, targets, rate).await?;
@@ -166,7 +166,8 @@ impl<'a> Mover<'a> {
         Ok(())
     }
 
-    /// Shows the progress until each partition has its target or is deleted.
+    /// Prints the progress until the reassignments have ended. Fails if a partition still exists but does not
+    /// have its target replicas.
     async fn wait(&self, targets: &Assignment) -> Outcome {
         let mut last_shown = None;
         loop {

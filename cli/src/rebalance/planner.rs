@@ -12,9 +12,10 @@ use super::spread::{Demand, spread};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Broker {
-    /// All brokers without a rack count as being in one further rack.
+    /// The broker's rack. All brokers without a rack are treated as one additional rack.
     pub(super) rack: Option<String>,
-    /// Whether it runs and is not cordoned. Any other broker keeps its replicas, unless it is drained.
+    /// Whether the broker can get new replicas: it runs, and is neither cordoned nor being drained. A broker
+    /// that is down or cordoned keeps its replicas, unless it is drained.
     pub(super) accepts_replicas: bool,
 }
 
@@ -22,7 +23,7 @@ pub(super) struct Broker {
 pub(super) enum Goal {
     /// Moves the replicas of these brokers, and no others.
     Drain(BTreeSet<BrokerId>),
-    /// Evens out replicas and preferred leaders, and adds replicas to partitions that have fewer than this.
+    /// Evens out replicas and preferred leaders, and gives each partition at least `min_replicas` replicas.
     Balance { min_replicas: usize },
 }
 
@@ -90,7 +91,7 @@ pub(super) fn plan(
     let after = spread(&racks, &demands);
 
     // Then choose the preferred leaders among those replicas. `spread` solves that too: each partition needs
-    // one broker, its current one is its first replica, and all brokers count as one rack.
+    // one broker and currently has its first replica, and all brokers count as one rack.
     let electable: Vec<Vec<_>> =
         after.iter().map(|it| it.iter().copied().filter(accepts_new).collect()).collect();
     for (demand, candidates) in demands.iter_mut().zip(&electable) {

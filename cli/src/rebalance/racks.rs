@@ -1,4 +1,4 @@
-//! Warns of a plan that leaves partitions in fewer racks.
+//! Warns if a plan leaves partitions in fewer racks, or if only some brokers have a rack.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use super::snapshot::Snapshot;
 use crate::commands::Move;
 use crate::table::Table;
 
-/// Something that a command reports. As JSON, it is its fields with `"event": NAME`.
+/// Something that a command reports. Its JSON object has its fields, `schema` and `"event": NAME`.
 pub(super) trait Event: Serialize + Sized {
     const NAME: &'static str;
 
@@ -140,7 +140,7 @@ impl Event for Plan {
     }
 }
 
-/// Moves that began before this run.
+/// Reports reassignments that were already in progress, and must finish before the planned moves start.
 #[derive(Serialize)]
 pub(super) struct Waiting {
     pub(super) partitions: usize,

@@ -11,7 +11,7 @@ use minikafka_model::config::keys;
 
 use super::planner::{Broker, Goal, TooFewBrokers, plan};
 
-/// How many partitions a message names.
+/// The most partitions that an error message lists by name.
 const NAMED_PARTITIONS: usize = 5;
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(super) struct Snapshot {
     /// The registered brokers.
     pub(super) brokers: BTreeMap<BrokerId, Broker>,
     pub(super) running: BTreeSet<BrokerId>,
-    /// The replicas once the moves in progress are complete.
+    /// The replicas that each partition will have once the moves in progress are complete.
     pub(super) assignment: Assignment,
     pub(super) leaders: BTreeMap<Partition, BrokerId>,
     ongoing: BTreeMap<Partition, Reassignment>,
@@ -71,8 +71,8 @@ impl Snapshot {
     /// Returns the reassignments in progress that must finish before a new plan starts, with their target
     /// replicas.
     ///
-    /// A move to a broker that is both drained and down is not among them. It would never finish, so the new
-    /// plan replaces it.
+    /// A move to a broker that is both drained and down is left out. It would never finish, so the new plan
+    /// replaces it.
     pub(super) fn moves_to_await(&self, goal: &Goal) -> Assignment {
         let is_gone = |id: &BrokerId| goal.drains(*id) && !self.running.contains(id);
         let concerned = self.ongoing.iter().filter(|(_, ongoing)| goal.concerns(&ongoing.replicas));

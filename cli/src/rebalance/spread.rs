@@ -24,9 +24,9 @@ pub(super) struct Demand<'a> {
     pub(super) fixed: Vec<usize>,
     /// How many brokers it needs, including the fixed ones.
     pub(super) count: usize,
-    /// The brokers to choose the others from. There must be enough.
+    /// The brokers from which the rest are chosen. There must be enough of them to reach `count`.
     pub(super) candidates: &'a [usize],
-    /// The brokers that it has now. Each other one costs a change.
+    /// The brokers that it has now. Choosing any other broker counts as a change.
     pub(super) current: &'a [usize],
 }
 
@@ -43,10 +43,12 @@ pub(super) fn spread(racks: &[usize], demands: &[Demand<'_>]) -> Vec<Vec<usize>>
     for (partition, demand) in demands.iter().enumerate() {
         demand.fixed.iter().for_each(|broker| state.add(partition, *broker));
     }
+
     for partition in 0..demands.len() {
         state.choose_initial_brokers(partition);
         state.count_exchanges(partition, 1);
     }
+
     while let Some(chain) = state.find_improving_chain() {
         for Exchange { partition, from, to } in chain {
             state.count_exchanges(partition, -1);
@@ -58,9 +60,9 @@ pub(super) fn spread(racks: &[usize], demands: &[Demand<'_>]) -> Vec<Vec<usize>>
     state.chosen
 }
 
-/// The possible costs of an exchange, which are its effects on the number of changes. It can give a partition
-/// one of its current brokers back (-1), leave the number as it is (0), or replace a current broker by a new
-/// one (1).
+/// The possible costs of an exchange, which are its effects on the number of changes. An exchange can give a
+/// partition one of its current brokers back (-1), leave the number as it is (0), or replace a current broker
+/// by a new one (1).
 const COSTS: [i32; 3] = [-1, 0, 1];
 
 struct Spread<'a> {
@@ -122,8 +124,8 @@ impl Spread<'_> {
         !self.demands[partition].current.contains(&broker)
     }
 
-    /// Gives a partition its missing brokers. It prefers an unused rack, then a current broker, then a low
-    /// load.
+    /// Gives a partition its missing brokers. It prefers the least used rack, then a current broker, then the
+    /// broker with the fewest partitions of this topic, then the lowest load.
     fn choose_initial_brokers(&mut self, partition: usize) {
         let demand = &self.demands[partition];
         for _ in demand.fixed.len()..demand.count {
@@ -147,7 +149,7 @@ impl Spread<'_> {
             .then(|| i32::from(self.is_change(partition, to)) - i32::from(self.is_change(partition, from)))
     }
 
-    /// Adds a partition's possible exchanges to `exchanges` with a `step` of 1, or takes them out with -1.
+    /// Adds a partition's possible exchanges to `exchanges` if `step` is 1, or removes them if it is -1.
     fn count_exchanges(&mut self, partition: usize, step: i32) {
         for &from in &self.chosen[partition] {
             for &to in self.demands[partition].candidates {

@@ -3,8 +3,8 @@
 //! These commands keep no state, so a later run must be able to tell the throttles of an interrupted run from
 //! those that an operator has set. Each throttle is therefore written together with a marker:
 //!
-//! - In a topic's list of throttled replicas, our entries stand between [`BEGIN`] and [`END`]. Those two look
-//!   like ordinary entries, but name a partition that cannot exist.
+//! - In a topic's list of throttled replicas, our entries stand between [`BEGIN`] and [`END`]. These markers
+//!   look like ordinary entries, but name a partition that cannot exist.
 //! - On a broker, a rate gets a second config whose name repeats the key and the value, such as
 //!   `minikafka.temporary.leader.replication.throttled.rate.5000`. If somebody changes the rate, the marker
 //!   no longer matches, and the rate is left alone.
@@ -92,7 +92,7 @@ async fn edit_lists(
     }
 }
 
-/// Sets or removes a broker's rates, except those that somebody else has set.
+/// Sets a broker's throttle rates, or removes them for `None`. Rates that somebody else has set are kept.
 async fn set_rates(admin: &Admin, id: BrokerId, rate: Option<u64>) -> Result<(), Error> {
     let resource = ConfigResource::Broker(id);
     let entries = admin.describe_configs(&resource, None).await?;

@@ -12,7 +12,8 @@ use minikafka_explain::{ClientIdentity, ClientList};
 use minikafka_ui::OWN_CLIENTS;
 use tokio::time::{sleep, timeout};
 
-/// One poll at the end would not be enough, because a broker that the command kills forgets its clients.
+/// How often the clients are listed while the command runs. One poll at the end would not be enough, because
+/// a broker that the command kills forgets its clients.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Limits the poll after the command has exited, because the command may have left brokers paused.
 const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(3);

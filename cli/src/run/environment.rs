@@ -1,4 +1,5 @@
-//! What the command of `minikafka run` is told about its cluster.
+//! Builds the environment in which `minikafka run` starts the user's command, and marks the run's processes
+//! so that they can be killed afterwards.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -15,7 +16,7 @@ use tokio::process::Command;
 
 /// Each run has a variable of its own with this prefix, so that runs can be nested.
 pub(super) const MARKER_PREFIX: &str = "MINIKAFKA_RUN_";
-/// How long to keep killing a run's processes. One that waits for a disk does not die at once.
+/// How long to keep killing a run's processes. A process that waits for disk I/O does not die at once.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -30,7 +31,7 @@ pub(super) struct Ready {
 
 #[derive(Serialize, Deserialize)]
 struct Process {
-    /// The address for Kafka clients, which a controller lacks.
+    /// The address for Kafka clients, or `None` for a controller.
     kafka: Option<String>,
     http: SocketAddr,
     config: PathBuf,
@@ -49,7 +50,7 @@ impl Process {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Environment {
     pub(super) cluster: Ready,
-    /// The address of the web UI, including the lab's key.
+    /// The address of the web UI, including the key that `minikafka lab` needs.
     pub(super) ui: String,
     /// Contains the cluster's data, and a link named `minikafka` to this program.
     pub(super) directory: PathBuf,
@@ -130,7 +131,7 @@ impl Marker {
 
 pub(super) fn kill(pid: u32) {
     if let Some(pid) = Pid::from_raw(pid.cast_signed().max(0)) {
-        // It may have exited just now.
+        // The process may have exited already.
         let _ = kill_process(pid, Signal::KILL);
     }
 }

@@ -1,7 +1,7 @@
 //! `minikafka run`: runs a command with a cluster that exists only for it.
 //!
-//! The command stays in this process group and keeps the terminal. The cluster belongs to a [`watchdog`] in
-//! another group, which cleans up however this process ends.
+//! The command stays in this process group and keeps the terminal. The cluster belongs to a [`watchdog`]
+//! process in another group, which cleans up even if this process is killed.
 
 mod clients;
 mod environment;
@@ -28,7 +28,7 @@ const NOT_FOUND: u8 = 127;
 /// How long the command may take to exit after a signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs the command with a cluster or, with `--watchdog`, the cluster itself. Returns the exit code.
+/// Runs the user's command, and returns the exit code. With `--watchdog`, runs the watchdog instead.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: &Run) -> u8 {
     let outcome =
@@ -39,7 +39,8 @@ pub(crate) async fn run(args: &Run) -> u8 {
     })
 }
 
-/// Whether this process descends from the command of a run. The pytest and JUnit fixtures set such a variable too.
+/// Whether this process descends from the command of a run, as an inherited `MINIKAFKA_RUN_` variable shows.
+/// The pytest and JUnit fixtures set such a variable too.
 pub(crate) fn is_inside() -> bool {
     std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with(environment::MARKER_PREFIX))
 }
@@ -73,6 +74,7 @@ async fn run_command(args: &Run, watchdog: &mut Watchdog, signals: &mut StopSign
         }
     };
     watchdog.set_command_pid(child.id()).await;
+
     let watching = async {
         clients.watch().await;
         std::future::pending().await

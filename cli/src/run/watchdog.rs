@@ -4,8 +4,8 @@
 //! They communicate over the watchdog's standard streams:
 //!
 //! - When the cluster is ready, the watchdog prints the [`Environment`] as one line of JSON.
-//! - The parent writes a line with the process id of the user's command, and an empty line when that has
-//!   exited.
+//! - The parent writes a line with the process id of the user's command, and an empty line when the command
+//!   has exited.
 //! - When its input closes, the watchdog kills all processes of the run and deletes their directory. The
 //!   input also closes if the parent is killed.
 
@@ -67,7 +67,7 @@ impl Watchdog {
         let _ = self.child.stdin.as_mut().expect("it is piped").write_all(line.as_bytes()).await;
     }
 
-    /// Makes the watchdog clean up, and waits for it. If it was killed, this process cleans up instead.
+    /// Makes the watchdog clean up, and waits for it. If the watchdog was killed, cleans up in its place.
     pub(super) async fn clean_up(mut self) {
         // `wait` closes the watchdog's input, which tells it to clean up.
         let was_killed = !self.child.wait().await.is_ok_and(|status| status.code().is_some());
@@ -102,8 +102,7 @@ enum Event {
 
 /// The watchdog's main function.
 pub(super) async fn serve(args: &Run) -> Outcome {
-    // Catch and ignore stop signals. One that is sent to all processes must not end the watchdog before it
-    // has cleaned up.
+    // Ignore stop signals. A signal sent to all processes must not end the watchdog before it has cleaned up.
     let _signals = StopSignals::install()?;
     let directory = TempDir::with_prefix("minikafka-run-").map_err(|error| {
         Failure::error(format!("cannot create a temporary directory: {error}")).hint("set TMPDIR to another")
@@ -112,6 +111,7 @@ pub(super) async fn serve(args: &Run) -> Outcome {
     let mut up = spawn_up(args, directory.path(), &marker)
         .map_err(|error| Failure::error(format!("cannot start the cluster: {error}")))?;
     let events = up.stdout.take().expect("it is piped");
+
     let outcome = tokio::select! {
         command_pid = end_of_input() => {
             command_pid.into_iter().for_each(kill);
@@ -119,6 +119,7 @@ pub(super) async fn serve(args: &Run) -> Outcome {
         }
         Err(failure) = relay_events(events, directory.path(), &marker) => Err(failure),
     };
+
     // `wait` closes the input of `up`, which then kills and reaps the nodes.
     let _ = tokio::time::timeout(EXIT_TIMEOUT, up.wait()).await;
     marker.kill_all().await;
@@ -135,7 +136,7 @@ fn spawn_up(args: &Run, directory: &Path, marker: &Marker) -> io::Result<Child> 
         .arg(directory.join(DATA_DIR))
         .arg(format!("--base-port={}", args.port.unwrap_or(0)))
         .args([format!("--brokers={}", args.brokers), format!("--controllers={}", args.controllers)])
-        // A topic that is created automatically should survive its leader too.
+        // Automatically created topics should also survive the loss of their leader.
         .arg(format!("-Xdefault.replication.factor={}", args.brokers.min(3)))
         .args(args.set.iter().map(|(key, value)| format!("-X{key}={value}")))
         .args(args.topic.iter().map(|(name, partitions)| format!("--topic={name}:{partitions}")))
@@ -172,9 +173,11 @@ async fn relay_events(events: ChildStdout, directory: &Path, marker: &Marker) ->
             Err(_) => return Err(timeout_failure),
         }
     };
+
     let ui = read_text(ui_address_file(&directory.join(DATA_DIR))).map_err(Failure::error)?.trim().to_owned();
     let environment = Environment { cluster, ui, directory: directory.to_owned(), marker: marker.clone() };
     print_line(&serde_json::to_string(&environment).map_err(Failure::error)?)?;
+
     while let Some(event) = next_event().await {
         if let Event::Ended { id, how, log, requested: false } = event {
             errln!("warning: minikafka node {id} {how}; its last lines:");

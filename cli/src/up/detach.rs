@@ -1,4 +1,5 @@
-//! `up --detach` and `down`: run the supervisor in the background, and stop it.
+//! `up --detach` runs the *supervisor* in the background, and `down` stops it. The supervisor is the
+//! `minikafka up` process, which is the parent of all nodes.
 
 use std::io::{self, BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -26,6 +27,7 @@ pub(crate) fn detach() -> Outcome<u8> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
     let (stdout, mut stderr) = child.stdout.take().zip(child.stderr.take()).expect("both are piped");
+
     let relay = std::thread::spawn(move || io::copy(&mut stderr, &mut io::stderr()));
     for line in BufReader::new(stdout).lines() {
         match line.map_err(failed)?.as_str() {
@@ -59,6 +61,7 @@ pub(crate) fn down(args: &Down) -> Outcome {
         let message = format!("the cluster in {directory} belongs to another user, container or machine");
         return Err(Failure::error(message).hint("run `minikafka down` where it was started"));
     }
+
     let failed = |error| Failure::error(format!("cannot stop `minikafka up` (pid {pid}): {error}"));
     Pid::from_raw(pid).map_or(Ok(()), |pid| kill_process(pid, Signal::TERM)).map_err(failed)?;
     let started = Instant::now();

@@ -25,11 +25,11 @@ pub(crate) struct Process {
     pid: u32,
     /// `host:port` for Kafka clients.
     kafka: Option<String>,
-    /// `host:port` for controllers and brokers that follow the metadata.
+    /// `host:port` of the controller listener, to which other nodes connect.
     controller: Option<String>,
     /// `host:port` of the HTTP server.
     http: String,
-    /// Directory of partitions and `server.log`.
+    /// The directory with the node's partitions and its `server.log`.
     data: String,
     config: String,
     log: String,
@@ -70,14 +70,14 @@ pub(crate) enum Event<'a> {
         how: &'a str,
         log: &'a [String],
         restart: &'a str,
-        /// Whether the lab ended it.
+        /// Whether the exit was requested, as by `minikafka lab kill`.
         requested: bool,
     },
     /// The process of the web UI exited, or could not start.
     UiEnded { how: &'a str, log: &'a [String] },
     /// Processes were asked to stop.
     Stopping { role: &'static str, ids: &'a [i32] },
-    /// A process is killed: it did not stop in time, or the user asked twice.
+    /// A process is killed: it did not stop in time, or a second stop signal arrived.
     Killed { role: &'static str, id: i32 },
     /// All processes have exited.
     Stopped { after_ms: u64 },
@@ -101,7 +101,7 @@ pub(crate) struct Ready<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_endpoint: Option<&'a str>,
     pub(crate) detached: bool,
-    /// The partitions that wait although their brokers are ready, and how to release them.
+    /// Describes the partitions that are unavailable although all nodes are ready (see `waits.rs`).
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     pub(crate) warnings: &'a [String],
 }

@@ -22,7 +22,7 @@ pub(crate) use detach::{detach, down};
 const DEFAULT_COUNT: u16 = 3;
 
 /// Returns the settings of `--fast`. A quorum timer that the environment sets is left out, because these
-/// settings would override it.
+/// settings would override the environment's value.
 fn fast_settings() -> Vec<(String, String)> {
     let variables = minikafka_node::environment().filter(|(_, value)| !value.is_empty());
     let inherited: Vec<String> =
@@ -97,7 +97,7 @@ fn settings(args: &Up) -> (Vec<(String, String)>, NodeSettings) {
     (settings, node_settings)
 }
 
-/// Returns the shape of the cluster that these flags start.
+/// Returns the shape of the cluster that these flags start, which is the number of nodes of each role.
 pub(crate) fn resolved_shape(args: &Up) -> Outcome<Shape> {
     shape(args, recorded_shape(&args.data_dir)?)
 }

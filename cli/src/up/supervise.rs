@@ -40,8 +40,8 @@ pub(super) async fn run(cluster: &LaunchedCluster, args: &Up, started: Instant) 
     }
 }
 
-/// Returns the setting with which a cluster that was created by an earlier release moves to the highest
-/// feature level, or `None` if the user has set that key.
+/// Returns the setting that upgrades a cluster from an earlier release to the highest feature level, or
+/// `None` if the user has set that key.
 ///
 /// The upgrade is safe because all nodes of `up` run this binary. The setting is passed at start and not
 /// written to the configuration files, because an earlier release would refuse files with that key.
@@ -52,7 +52,7 @@ fn auto_finalize(args: &Up) -> Option<(&'static str, String)> {
     (!is_given).then(|| (KEY, "true".to_owned()))
 }
 
-/// Completes when standard input closes or has a line.
+/// Completes when standard input closes, or a line is read from it.
 async fn end_of_input() {
     let (sender, closed) = tokio::sync::oneshot::channel();
     // This is a plain thread, because the runtime would wait for a blocking task when it shuts down.

@@ -7,13 +7,14 @@ use minikafka_cluster::Cluster;
 use minikafka_command::{Failure, Outcome};
 use minikafka_request_rules::LAB_CLIENT_ID;
 
-/// With this many replicas, a topic also gets `min.insync.replicas=2`, unless the cluster sets that key.
+/// The replication factor of the topics, if there are enough brokers. With this many replicas, a topic also
+/// gets `min.insync.replicas=2`, unless the cluster sets that key.
 const MAX_REPLICAS: u16 = 3;
 /// How long the new partitions may take to get their leaders.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A client with the permissions of the cluster's admin.
+/// Returns a client builder with the credentials of the cluster's admin.
 pub(super) fn client(cluster: &Cluster) -> Outcome<ClientBuilder> {
     let mut settings = cluster.client_settings().iter();
     settings

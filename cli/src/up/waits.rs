@@ -28,7 +28,7 @@ struct Finding {
     seen: String,
 }
 
-/// Returns what `explain` says about the waiting partitions, including the command that releases them. It
+/// Returns what `explain` says about the waiting partitions, including the command that ends their wait. It
 /// returns at once unless a broker has started without its logs.
 pub(super) async fn describe(cluster: &Cluster) -> Vec<String> {
     let with_new_logs = || cluster.nodes().iter().find(|node| node.data.join(NEW_LOGS).exists());

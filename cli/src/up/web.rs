@@ -1,7 +1,8 @@
 //! Runs the web UI of `up` in a child process, so that no failure of the UI can end the cluster.
 //!
-//! `up` keeps the listening socket and the key, so the address outlives the process. A connection starts the
-//! process if none runs. [`crate::ui_process`] is the other side.
+//! `up` owns the listening socket and the key, so the address stays the same when the process restarts. An
+//! incoming connection starts the process if none runs. [`crate::ui_process`] is the child's side. With
+//! `--lab`, the process also runs the *lab*, which injects faults into the cluster.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -38,13 +39,13 @@ const PORT_OFFSET: u16 = 350;
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// A UI that takes longer to stop is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much of its error output is reported with a failure.
+/// How much of the UI's standard error is reported when it fails.
 const LOG_BYTES: usize = 4096;
-/// A path that on Linux still runs this program after its file was deleted, for example with a Python virtual
-/// environment.
+/// On Linux, this path still runs this program after its file was deleted, for example along with the Python
+/// virtual environment that contained it.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
-/// The web UI of a cluster. Its process ends with the runtime at the latest.
+/// The web UI of a cluster. If its process still runs when the tokio runtime is dropped, it is killed.
 pub(super) struct WebUi {
     url: String,
     stopping: watch::Sender<bool>,
@@ -100,8 +101,8 @@ fn listen(args: &Up) -> Outcome<TcpListener> {
     };
 
     // The usual port is the base port plus 350. It is used only with `--lab` or the default base port.
-    // Another base port suggests several clusters on this machine, and the port could lie in the range of the
-    // next.
+    // Another base port suggests several clusters on this machine, and the port could lie in the next
+    // cluster's range.
     let usual = if args.base_port == 0 { None } else { args.base_port.checked_add(PORT_OFFSET) };
     let usual = usual.filter(|port| args.lab || *port == DEFAULT_PORT);
     let listener = match args.ui_port {
@@ -198,7 +199,7 @@ impl UiSupervisor {
 
         let program = self.cluster.spec().program.as_path();
         let file = [program, Path::new(RUNNING_PROGRAM)].into_iter().find(|it| it.exists());
-        // In its own process group, Ctrl-C does not reach it.
+        // The child gets its own process group, so that Ctrl-C does not reach it.
         let child = Command::new(file.unwrap_or(program))
             .arg0(program)
             .args(["ui", "--supervisor", &std::process::id().to_string()])
@@ -297,7 +298,7 @@ async fn stop_requested(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Returns our end, and a blocking one for the child.
+/// Creates a socket pair. Returns an async end for this process, and a blocking end for the child.
 fn socket_pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     ours.set_nonblocking(true)?;

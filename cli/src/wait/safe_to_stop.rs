@@ -1,8 +1,8 @@
-//! `minikafka wait safe-to-stop`: polls a node for its verdict on whether stopping a node is safe.
+//! `minikafka wait safe-to-stop`: polls the cluster until a node can be stopped safely.
 //!
 //! Stopping either of two nodes can be safe while stopping both is not. So a query can also take a *lease*
-//! from the active controller. For 10 s, queries about stops that conflict with the leased one are then told
-//! to wait.
+//! from the active controller. Other queries then count the leased node as stopped, for 10 s or until it has
+//! restarted.
 
 use std::time::Duration;
 
@@ -142,8 +142,8 @@ async fn lease_through_brokers(
     }
 }
 
-/// Queries the bootstrap servers. Each attempt starts with another one, because a broker that is cut off from
-/// the cluster cannot give a useful verdict.
+/// Queries the bootstrap servers. Each attempt starts with a different server, because a broker that is cut
+/// off from the cluster cannot give a useful verdict.
 async fn query_brokers(
     flags: &Connection,
     params: &[(&str, String)],

@@ -9,7 +9,7 @@ use minikafka_wire::describe_acls::DescribeAclsRequest;
 use super::handle::{Admin, RetryPolicy};
 use crate::error::{BrokerError, Error};
 
-/// What errors name as the subject of a failed request.
+/// The subject that error messages name when a request fails.
 const SUBJECT: &str = "the ACLs";
 
 impl Admin {
@@ -63,7 +63,7 @@ impl Admin {
         found.map(decode).collect()
     }
 
-    /// Deletes the ACLs that the filters select, and returns them for each filter, in order.
+    /// Deletes the ACLs that the filters select, and returns the deleted ACLs of each filter, in order.
     ///
     /// # Errors
     /// The request fails.

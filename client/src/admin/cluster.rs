@@ -1,4 +1,4 @@
-//! Describes the cluster's brokers and their API versions.
+//! Describes the cluster's brokers and their API versions, and unregisters brokers.
 
 use std::collections::BTreeMap;
 

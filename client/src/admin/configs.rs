@@ -62,7 +62,7 @@ impl Target {
         Target { resource_type: GROUP, name: id.to_owned(), owner: None, subject: format!("group {id}") }
     }
 
-    /// Connects to the resource's owner. Without an owner, returns the connection to `any` broker.
+    /// Connects to the broker that must get the request. If any broker will do, returns `any`.
     async fn route(
         &self,
         shared: &Shared,
@@ -147,9 +147,9 @@ pub struct ConfigSynonym {
 pub struct ConfigEntry {
     /// The key.
     pub name: String,
-    /// The value, or `None` if it is sensitive.
+    /// The value, or `None` if it is sensitive or the key has no value.
     pub value: Option<String>,
-    /// Where it comes from.
+    /// The source of the effective value.
     pub source: ConfigSource,
     /// Whether it cannot be changed while the broker runs.
     pub read_only: bool,
@@ -240,7 +240,8 @@ impl Admin {
         self.change_cordon(id, ConfigChange::Unset).await
     }
 
-    /// Sends the change to any broker, so that broker `id` may be down, and falls back to `id` itself.
+    /// Sends the change to any broker, which works even if broker `id` is down. If the change is rejected as
+    /// an invalid request, it is sent to broker `id` itself.
     async fn change_cordon(&self, id: BrokerId, change: ConfigChange) -> Result<(), Error> {
         one_call(async {
             let resource = ConfigResource::Broker(id);

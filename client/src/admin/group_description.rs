@@ -1,4 +1,4 @@
-//! What describing a group returns, for all types of group.
+//! The result of `Admin::describe_group`, for all types of group.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ pub struct GroupMember {
     pub client_id: String,
     /// The address that it connects from, such as `/127.0.0.1`.
     pub host: String,
-    /// Its protocol, which differs from the group's during a migration.
+    /// The member's rebalance protocol, which can differ from the group's during a migration.
     pub protocol: GroupProtocol,
     /// The member epoch (KIP-848).
     pub epoch: Option<i32>,

@@ -114,8 +114,8 @@ impl Admin {
         Ok(self.group_lag_and_timeout(group).await?.0)
     }
 
-    /// Like [`Admin::group_lag`], and also returns the error of a leader that did not respond in time. A caller
-    /// with many groups would otherwise wait for that leader once for each.
+    /// Like [`Admin::group_lag`], and also returns the error of a leader that did not respond in time. A
+    /// caller with many groups can then avoid waiting for that leader once per group.
     ///
     /// # Errors
     /// The group's offsets or the metadata cannot be fetched.
@@ -173,7 +173,7 @@ impl Admin {
         Ok((lags.collect(), timeout))
     }
 
-    /// Computes the offsets of a reset without committing them. Each is limited to the range of its log.
+    /// Computes the offsets of a reset without committing them. Each is clamped to the range of its log.
     ///
     /// # Errors
     /// A partition is missing or unavailable, or has no committed offset to shift.
@@ -231,7 +231,7 @@ impl Admin {
     /// Commits offsets for a group without members, and creates the group if it is missing.
     ///
     /// # Errors
-    /// The first partition that failed, with `UNKNOWN_MEMBER_ID` if the group has members.
+    /// Returns the error of the first partition that failed: `UNKNOWN_MEMBER_ID` if the group has members.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -247,8 +247,8 @@ impl Admin {
             .await
     }
 
-    /// Applies a plan to a group without members, with [`Admin::alter_group_offsets`] or, if it is a share
-    /// group, with [`Admin::alter_share_group_offsets`].
+    /// Applies the result of `plan_offset_reset` to a group without members, with
+    /// [`Admin::alter_group_offsets`] or, if it is a share group, with [`Admin::alter_share_group_offsets`].
     ///
     /// # Errors
     /// As for those calls.

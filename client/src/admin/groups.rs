@@ -39,7 +39,7 @@ pub struct GroupListing {
 }
 
 impl GroupListing {
-    /// Whether this is a group of consumers, unlike a Kafka Connect or share group.
+    /// Whether this is a group of consumers, as opposed to a Kafka Connect or share group, for example.
     pub fn is_consumer_group(&self) -> bool {
         self.protocol_type.is_empty() || self.protocol_type == PROTOCOL_TYPE
     }
@@ -61,7 +61,7 @@ impl Admin {
                     .map_err(|error| Error::broker(format!("the groups of broker {}", broker.id), error))?;
                 Ok::<_, Error>((broker.id, response.groups))
             });
-            // Two brokers may list a group while it moves.
+            // Two brokers may list the same group while its coordinator changes. The map keeps one entry.
             let mut groups = BTreeMap::new();
             for (coordinator, group) in flatten(try_join_all(calls).await?) {
                 let or_default =

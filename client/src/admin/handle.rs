@@ -80,8 +80,8 @@ impl Admin {
             .await
     }
 
-    /// Sends a request to any broker, with retries for up to `default.api.timeout.ms`. The closure receives
-    /// the connection and the timeout of the attempt.
+    /// Sends a request to any broker, with retries for up to `default.api.timeout.ms`. `call` receives the
+    /// connection and the timeout of the attempt. `what` names the operation in a timeout error.
     pub(super) async fn any_broker<T, F>(
         &self,
         what: &str,

@@ -49,7 +49,7 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    /// The first ListOffsets version that knows this lookup. Older brokers take its code for a timestamp.
+    /// The first ListOffsets version with this lookup. Older brokers mistake its code for a timestamp.
     const fn min_version(self) -> i16 {
         match self.code() {
             -3 => 7,  // MaxTimestamp
@@ -97,7 +97,7 @@ pub struct EpochEnd {
 /// A topic name and partition index.
 pub(crate) type PartitionKey = (String, PartitionIndex);
 
-/// Returns `value`, or the partition's error if `error_code` is one.
+/// Returns `value` if `error_code` is 0, and otherwise an error that names the partition.
 pub(super) fn partition_result<T>(key: &PartitionKey, error_code: i16, value: T) -> Result<T, Error> {
     let (topic, partition) = key;
     BrokerError::check(error_code, None)
@@ -253,8 +253,8 @@ impl Admin {
 type BatchedRequest<'a> = future::Shared<BoxFuture<'a, Arc<BTreeMap<PartitionKey, FoundOffset>>>>;
 
 /// Prepares one ListOffsets request for each leader and kind of lookup, if it would have more than one
-/// partition. The map has each request under the partition and the [`OffsetSpec::code`] of every lookup in
-/// it. A request is sent when it is first awaited.
+/// partition. The result maps each batched lookup, as (partition, [`OffsetSpec::code`]), to its request. A
+/// request is sent when it is first awaited.
 async fn batched_requests<'a>(
     shared: &'a Shared,
     requested: &[(String, i32, OffsetSpec)],

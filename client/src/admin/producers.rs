@@ -47,7 +47,7 @@ impl ActiveProducer {
 }
 
 impl Admin {
-    /// Lists the producers of a partition by id, as `replica` or else the leader knows them.
+    /// Lists the producers of a partition, sorted by id. It asks `replica`, or the leader if that is `None`.
     ///
     /// # Errors
     /// The partition does not exist, or the request times out or is rejected.
@@ -77,11 +77,12 @@ impl Admin {
         .await
     }
 
-    /// Writes an abort marker to one partition, bypassing the coordinator. This is only for a hanging
-    /// transaction, because any other could still commit elsewhere; see [`Admin::fence_producer`].
+    /// Writes an abort marker to one partition, bypassing the coordinator. Use it only for a hanging
+    /// transaction. Any other transaction could still commit in its other partitions, so abort it with
+    /// [`Admin::fence_producer`].
     ///
     /// # Errors
-    /// An epoch is older than the partition's, or the request fails.
+    /// The producer or coordinator epoch is older than the one that the partition has, or the request fails.
     pub async fn abort_transaction(
         &self,
         topic: &str,

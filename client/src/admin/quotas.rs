@@ -8,7 +8,7 @@ use minikafka_wire::describe_client_quotas::{Component, DescribeClientQuotasRequ
 use super::handle::{Admin, RetryPolicy};
 use crate::error::{BrokerError, Error};
 
-/// What an error from the broker is said to be about.
+/// The subject that error messages name when a request fails.
 const SUBJECT: &str = "the client quotas";
 
 // The values of `match_type` in a DescribeClientQuotas request.
@@ -43,7 +43,7 @@ impl QuotaEntity {
         self
     }
 
-    /// Returns the entity types with their names. `None` is the default.
+    /// Returns the entity types with their names. A name of `None` stands for the default of that type.
     pub fn components(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()))
     }
@@ -107,8 +107,8 @@ impl Admin {
         Ok(entries.collect())
     }
 
-    /// Sets quotas of an entity, such as `("producer_byte_rate", Some(1e6))`. `None` removes one. With
-    /// `validate_only`, nothing changes.
+    /// Sets quotas of an entity, such as `("producer_byte_rate", Some(1e6))`. A value of `None` removes the
+    /// quota. With `validate_only`, nothing changes.
     ///
     /// # Errors
     /// The request fails or is rejected.

@@ -1,4 +1,4 @@
-//! Moving partitions between brokers.
+//! Starts, cancels and lists partition reassignments, which move replicas between brokers.
 
 use std::collections::BTreeMap;
 

@@ -27,7 +27,7 @@ impl Admin {
     /// Like [`Self::delete_records`] for several partitions, with one request to each leader.
     ///
     /// # Errors
-    /// A partition has no leader, and nothing was deleted. Other errors are in the partitions' results.
+    /// Fails without deleting anything if a partition has no leader. Other errors are returned per partition.
     pub async fn delete_topic_records(
         &self,
         topic: &str,
@@ -73,8 +73,8 @@ impl Admin {
     ) -> Vec<(i32, Result<Offset, Error>)> {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic { name: topic.to_owned(), partitions: partitions.to_vec() }],
-            // The leader gets four fifths of the time, so that it times out before we do. Only its response
-            // says what was deleted.
+            // The leader gets four fifths of the time, so that it responds before the client times out. Only
+            // its response says what was deleted.
             timeout_ms: millis(limit - limit / 5),
         };
         let call = async {

@@ -25,7 +25,7 @@ pub struct ShareGroupOffset {
     pub start_offset: Option<Offset>,
     /// The epoch of the leader that reported the start offset.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The number of records that remain to be settled, if the partition's leader responds.
+    /// The number of records not yet accepted, rejected or archived, if the partition's leader responds.
     pub lag: Option<i64>,
 }
 
@@ -66,10 +66,10 @@ impl Admin {
             .await
     }
 
-    /// Makes a share group without members start again at these offsets, and creates it if it is missing.
+    /// Resets the start offsets of a share group without members, and creates the group if it is missing.
     ///
     /// # Errors
-    /// The first partition that failed, or `NON_EMPTY_GROUP`.
+    /// Returns `NON_EMPTY_GROUP` if the group has members, or the error of the first partition that failed.
     pub async fn alter_share_group_offsets(
         &self,
         group: &str,
@@ -97,7 +97,7 @@ impl Admin {
             .await
     }
 
-    /// Deletes what a share group without members knows about these topics.
+    /// Deletes a share group's offsets in these topics. The group must have no members.
     ///
     /// # Errors
     /// The request fails or is rejected, with `GROUP_ID_NOT_FOUND` or `NON_EMPTY_GROUP`.

@@ -174,7 +174,7 @@ impl Admin {
         })
     }
 
-    /// Every topic with its partitions, and the brokers that are not fenced.
+    /// Returns every topic with its partitions, and the brokers that are not fenced.
     ///
     /// # Errors
     /// No broker is reachable, or the request times out.
@@ -198,7 +198,7 @@ impl Admin {
         Ok(names.iter().map(|name| view.topics.remove(name).unwrap_or_else(|| missing(name))).collect())
     }
 
-    /// The names of all topics, sorted.
+    /// Returns the names of all topics, sorted.
     ///
     /// # Errors
     /// No broker is reachable, or the request times out.

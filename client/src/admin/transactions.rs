@@ -110,7 +110,7 @@ impl Admin {
                     Ok::<_, Error>((id, response.transaction_states))
                 });
 
-            // Two brokers may list an id while it moves.
+            // Two brokers may list the same id while its coordinator changes. The map keeps one entry.
             let mut listings = BTreeMap::new();
             for (coordinator, found) in flatten(try_join_all(calls).await?) {
                 let listing = TransactionListing {
@@ -157,8 +157,8 @@ impl Admin {
     /// # Errors
     /// The request fails or is rejected.
     pub async fn fence_producer(&self, id: &str) -> Result<(), Error> {
-        // The transaction timeout of the new epoch would not matter, because that epoch is never used. But
-        // Kafka also applies it to writing the new state, so it must be long enough for that.
+        // No transaction runs in the new epoch. But Kafka also uses the transaction timeout as the timeout
+        // for writing the new state, so it must be long enough for that write.
         let timeout = self.shared.config.request_timeout;
         Coordinator::of_transaction(&self.shared, id).init_producer(None, timeout).await.map(drop)
     }
