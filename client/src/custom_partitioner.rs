@@ -10,7 +10,7 @@ use crate::record::Record;
 
 type Choose = dyn Fn(&Record, &TopicView) -> Option<i32> + Send + Sync;
 
-/// The application's partitioner. The inner wrapper keeps `ClientBuilder` unwind safe.
+/// The application's partitioner. `AssertUnwindSafe` keeps `ClientBuilder` unwind safe.
 #[derive(Clone)]
 pub(crate) struct CustomPartitioner(Arc<AssertUnwindSafe<Box<Choose>>>);
 
@@ -22,8 +22,8 @@ impl CustomPartitioner {
         CustomPartitioner(Arc::new(AssertUnwindSafe(choose)))
     }
 
-    /// Runs the function, and returns the partition if it has chosen one. A panic, or a partition that the
-    /// topic lacks, becomes an error that says so.
+    /// Runs the partitioner, and returns the partition that it has chosen, if any. Returns an error if the
+    /// partitioner panics, or chooses a partition that does not exist.
     pub(crate) fn choose(
         &self,
         record: &Record,

@@ -1,7 +1,7 @@
 //! Gives the steps of one call a single deadline.
 //!
-//! Each step still times out by itself, so that its error can name the last failure. It takes its timeout from
-//! [`remaining`], which subtracts the time that the earlier steps of the same [`one_call`] have taken.
+//! Each step still times out by itself, so that its error can name the last failure. A step takes its timeout
+//! from [`remaining`], which subtracts the time that the earlier steps of the same [`one_call`] have taken.
 
 use std::time::Duration;
 
@@ -26,12 +26,12 @@ pub(crate) fn call_started() -> Instant {
     CALL_STARTED.try_with(|started| *started).unwrap_or_else(|_| Instant::now())
 }
 
-/// What the current call has left of `limit`.
+/// Returns `limit` minus the time that the current call has taken so far.
 pub(crate) fn remaining(limit: Duration) -> Duration {
     limit.saturating_sub(call_started().elapsed())
 }
 
-/// Limits a step that has no timeout of its own.
+/// Runs a step that has no timeout of its own, and fails once the current call has used up `limit`.
 pub(crate) async fn within<T>(
     what: &str,
     limit: Duration,

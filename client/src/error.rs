@@ -11,7 +11,7 @@ use crate::config::{Address, ConfigError};
 /// An error code returned by a broker, with its optional message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerError {
-    /// The code; a number that Kafka 4.4 does not know is `UnknownServerError`.
+    /// The error code. A number that Kafka 4.4 does not define becomes `UnknownServerError`.
     pub code: ErrorCode,
     /// The number on the wire.
     pub number: i16,
@@ -119,7 +119,7 @@ pub enum Error {
         log_start: Option<i64>,
     },
     /// Records that were already consumed have been truncated by an unclean election. The consumer resumes at
-    /// `end_offset`. If that is -1, the leader cannot tell where, and `auto.offset.reset` applies.
+    /// `end_offset`. If that is -1, the point of divergence is unknown, and `auto.offset.reset` applies.
     #[error(
         "{topic}-{partition}: the log was truncated: read up to offset {offset}, but {}",
         divergence(*epoch, *end_offset)
@@ -143,7 +143,7 @@ pub enum Error {
         topic: String,
         /// The partition.
         partition: i32,
-        /// The base offset of the batch.
+        /// The base offset of the batch, or the fetch offset if the batch's header cannot be trusted.
         offset: i64,
         /// What is wrong with it.
         reason: String,
@@ -183,8 +183,8 @@ pub enum Error {
     /// The client was closed, or the runtime that ran its tasks has shut down.
     #[error("the client is closed")]
     Closed,
-    /// A record's offset was neither stored nor committed, because its partition was revoked or moved back
-    /// since it was read. The partition's owner reads on from an earlier offset, so nothing is skipped.
+    /// A record's offset was neither stored nor committed, because its partition was revoked or rewound after
+    /// the record was read. The partition's owner resumes at an earlier offset, so nothing is skipped.
     #[error(
         "{topic}-{partition}: offset {offset} was read before a rebalance, seek, truncation or close, \
          and cannot be stored; expect the record again, unless its topic was deleted"
@@ -198,8 +198,8 @@ pub enum Error {
         /// The record's offset.
         offset: i64,
     },
-    /// An intact batch that this program cannot decompress, usually because it was built without the codec. The
-    /// partition waits there for [`Positions::skip_batch`](crate::Positions::skip_batch) or a seek.
+    /// A batch is intact but cannot be decompressed, usually because the program was built without its codec.
+    /// The partition waits there for [`Positions::skip_batch`](crate::Positions::skip_batch) or a seek.
     #[error("{topic}-{partition}: stopped at offset {offset}, whose batch cannot be decompressed: {reason}")]
     #[non_exhaustive]
     UnsupportedBatch {
@@ -209,7 +209,7 @@ pub enum Error {
         partition: i32,
         /// The base offset of the batch.
         offset: i64,
-        /// What the program lacks.
+        /// Why the batch cannot be decompressed.
         reason: String,
     },
     /// A member has lost its partitions, because its heartbeats could not run. It joins again.
@@ -260,7 +260,8 @@ fn because(last: Option<&Error>) -> String {
     last.map_or_else(String::new, |last| format!("; the last error was: {last}"))
 }
 
-/// The subject of [`Error::unknown_broker`], which is retriable although its code otherwise is not.
+/// The subject of [`Error::unknown_broker`]. It marks that error as retriable, which `BROKER_NOT_AVAILABLE`
+/// otherwise is not.
 const CONNECTING: &str = "connecting";
 
 /// Marks the reason of a connection attempt that failed at the token endpoint. Programs construct and match
@@ -305,8 +306,9 @@ impl Error {
         }
     }
 
-    /// Whether connecting failed because no OAuth token is available for now, so the brokers may well be running. For
-    /// a timeout, this describes the last error. Rejected credentials are an [`Error::Authentication`] instead.
+    /// Whether connecting failed because no OAuth token is available for now. The brokers may well be
+    /// running. For a timeout, this describes the last error. Rejected credentials are an
+    /// [`Error::Authentication`] instead.
     pub fn is_token_unavailable(&self) -> bool {
         match self {
             Error::Unreachable { attempts } => attempts.iter().any(|(_, reason)| reason.contains(NO_TOKEN)),
@@ -321,8 +323,8 @@ impl Error {
         !self.is_retriable() && self.kafka_code() != Some(ErrorCode::UnknownServerError)
     }
 
-    /// Whether a member of a group gives up after this error: another instance has its id, or its settings
-    /// cannot work. `docs/reference/client.md` has the same list.
+    /// Whether a group member gives up after this error, for example because another instance has its id or
+    /// its settings cannot work. `docs/reference/client.md` has the same list.
     pub(crate) fn ends_membership(&self) -> bool {
         matches!(self, Error::Unsupported { .. } | Error::Closed)
             || matches!(

@@ -16,12 +16,12 @@ const MAX: u64 = i32::MAX as u64;
 /// What a delivery timeout of 0, librdkafka's "infinite", stands for: almost 25 days.
 pub(super) const LONGEST_TIMEOUT: Duration = Duration::from_millis(MAX);
 
-/// How the value of an alias becomes that of the Java client's key.
+/// How the value of an alias is converted to a value for the Java client's key.
 #[derive(Clone, Copy)]
 enum Conversion {
     /// The value is used unchanged.
     Same,
-    /// An integer in librdkafka's range.
+    /// An integer from a minimum to a maximum, which are librdkafka's limits.
     Between(u64, u64),
     /// A size in KiB, which becomes bytes.
     Kibibytes,
@@ -128,13 +128,13 @@ pub(super) const UNSUPPORTED: &[(&str, Option<&str>, &str)] = &[
     ("topic.metadata.refresh.sparse", Some("true"), "only the topics in use are refreshed"),
 ];
 
-/// Returns the name in [`KEYS`](super::KEYS) of a key that librdkafka names differently, and any other key
-/// unchanged.
+/// Translates one of librdkafka's aliases to its name in [`KEYS`](super::KEYS): `compression.codec` becomes
+/// `compression.type`. Any other key is returned unchanged.
 pub fn canonical_key(key: &str) -> &str {
     ALIASES.iter().find(|(alias, ..)| *alias == key).map_or(key, |(_, name, _)| name)
 }
 
-/// The keys that take effect.
+/// Lists the keys of librdkafka that take effect in this client.
 pub(super) fn supported() -> impl Iterator<Item = &'static str> {
     ALIASES.iter().map(|(alias, ..)| *alias).chain([PARTITIONER, AUTO_OFFSET_STORE])
 }
@@ -157,7 +157,7 @@ impl Conversion {
     }
 }
 
-/// Parses a boolean, in librdkafka's short forms too.
+/// Parses `true` or `false`, or one of librdkafka's short forms.
 fn boolean(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" => Ok(true),
@@ -186,8 +186,8 @@ impl Settings {
         });
     }
 
-    /// Runs `apply` on the value of `key`, if it was given. It works on a copy of the settings, so that an
-    /// error changes nothing and only adds a warning.
+    /// Runs `apply` on the value of `key`, if that key was set. `apply` gets a copy of the settings, so that
+    /// an error changes nothing and only adds a warning.
     fn apply_or_warn(&mut self, key: &str, apply: impl FnOnce(&mut Settings, &str) -> Result<(), String>) {
         let Some(value) = self.librdkafka.remove(key) else { return };
         let mut changed = self.clone();

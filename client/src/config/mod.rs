@@ -260,8 +260,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Applies the values with placeholders and librdkafka's keys, loads the TLS and SASL settings, and
-    /// reports the warnings.
+    /// Resolves the placeholders, applies librdkafka's keys, loads the TLS and SASL settings, and reports the
+    /// warnings.
     pub(crate) fn load(&mut self) -> Result<Security, ConfigError> {
         let security = self.replace_placeholders().and_then(|()| {
             self.apply_librdkafka();
@@ -324,7 +324,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Makes `delivery.timeout.ms` cover `linger.ms` and one request. Adjusts the timeout that was not set.
+    /// Ensures that `delivery.timeout.ms` is at least `linger.ms` plus `request.timeout.ms`, by adjusting the
+    /// timeout that the user has not set. Fails if the user has set both, and they conflict.
     fn reconcile_timeouts(&mut self) -> Result<(), ConfigError> {
         let config = &self.config;
         let shortest = config.linger + config.request_timeout;
@@ -348,7 +349,7 @@ impl Settings {
         Ok(())
     }
 
-    /// A conflicting setting disables idempotence, or is an error if idempotence was enabled explicitly.
+    /// Disables idempotence if another setting conflicts with it. Fails instead if it was enabled explicitly.
     fn reconcile_idempotence(&mut self) -> Result<(), ConfigError> {
         let config = &self.config;
         if !config.enable_idempotence {

@@ -74,8 +74,8 @@ const UNUSED: &[&str] = &[
     "ssl.trustmanager.algorithm",
 ];
 
-/// For each key that names a Java class, the classes of Kafka whose work this client does itself. They are
-/// matched by suffix, because a program may shade their package.
+/// The keys that name a Java class, each with the Kafka classes whose behaviour this client implements. The
+/// classes are matched by suffix, because a program may shade their package.
 const OAUTH_CLASSES: &[(&str, &[&str])] = &[
     (
         HANDLER,
@@ -126,14 +126,14 @@ pub(crate) enum Login {
     OAuthBearer(Box<TokenRetriever>),
 }
 
-/// The loaded settings. The default is plaintext.
+/// The validated TLS and SASL settings, with which connections are opened. The default is plaintext.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Security {
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
     pub(crate) login: Option<Arc<Login>>,
 }
 
-/// The settings as given.
+/// The security settings as the user has given them, before validation.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SecuritySettings {
     values: BTreeMap<&'static str, Secret>,
@@ -162,7 +162,7 @@ impl SecuritySettings {
         false
     }
 
-    /// Removes the security protocols from a list of addresses, and records them.
+    /// Strips prefixes such as `SSL://` from a list of addresses, and records their protocols in `schemes`.
     pub(super) fn take_schemes(&mut self, servers: &str) -> String {
         self.schemes.clear();
         let bare = servers.split(',').map(|server| {
@@ -192,7 +192,7 @@ impl SecuritySettings {
         self.values.iter().find(|(_, value)| is_iam(value.expose())).map(|(key, _)| &**key)
     }
 
-    /// Validates the settings and reads the stores.
+    /// Validates the settings, and reads the key store and the trust store.
     pub(super) fn load(&self, warnings: &mut Warnings) -> Result<Security, SetupError> {
         let protocol = self.protocol()?;
         self.check_supported(protocol)?;
@@ -295,8 +295,8 @@ impl SecuritySettings {
         })
     }
 
-    /// Returns the module in `sasl.jaas.config`. If the settings have neither that nor a user name or client
-    /// id, it comes from the JAAS file that the environment names.
+    /// Returns the login module in `sasl.jaas.config`. If neither that key nor a user name or OAuth client id
+    /// is set, the module is read from the JAAS file that the environment names.
     fn login_module(&self, mechanism: Mechanism) -> Result<Option<LoginModule>, SetupError> {
         let (class, identity_key) = match mechanism {
             Mechanism::Plain => ("PlainLoginModule", "sasl.username"),

@@ -86,7 +86,7 @@ impl Value for Vec<Address> {
     }
 }
 
-/// An optional number: the empty text is "not set".
+/// An optional number. The empty string means that it is not set.
 impl Value for Option<u16> {
     fn parse(text: &str) -> Result<Option<u16>, String> {
         if text.is_empty() { Ok(None) } else { u16::parse(text).map(Some) }
@@ -140,7 +140,7 @@ choice! {
 }
 
 impl Acks {
-    /// The number on the wire.
+    /// The value of `acks` in a Produce request.
     pub(crate) const fn code(self) -> i16 {
         match self {
             Acks::All => -1,
@@ -167,7 +167,7 @@ choice! {
 }
 
 impl Compression {
-    /// The codec of batches.
+    /// The corresponding compression type of a record batch.
     pub(crate) const fn codec(self) -> CompressionType {
         match self {
             Compression::None => CompressionType::None,

@@ -151,8 +151,8 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Sends the newest ApiVersions request. An older broker returns `UNSUPPORTED_VERSION` with the versions
-    /// that it supports (KIP-511).
+    /// Sends ApiVersions in its newest version. An older broker returns `UNSUPPORTED_VERSION` with the
+    /// versions that it supports (KIP-511), and the request is repeated in one of those.
     async fn request_versions(&self, wait: Duration) -> Result<OfferedVersions, Error> {
         let api = ApiKey::ApiVersions.api();
         let request = ApiVersionsRequest {
@@ -310,7 +310,8 @@ pub(crate) struct PendingResponse<R> {
 }
 
 impl<R: Request> PendingResponse<R> {
-    /// Waits for the response; see [`Connection::exchange`].
+    /// Waits for the response and decodes it. A timeout closes the connection, as in
+    /// [`Connection::exchange`].
     pub(crate) async fn finish(self, wait: Duration) -> Result<R::Response, Error> {
         let shared = self.shared.clone();
         let mut response_wait =

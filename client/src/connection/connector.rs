@@ -16,7 +16,7 @@ use super::socket;
 use crate::config::{Address, Login, Security};
 use crate::error::Error;
 
-/// A longer response during the login means that the peer is not a broker.
+/// The size limit of a response during the SASL login. A longer one means that the peer is not a broker.
 const MAX_SASL_RESPONSE_BYTES: u32 = 64 << 10;
 
 /// Opens connections with a client's security settings. The default uses plaintext.
@@ -28,7 +28,7 @@ pub struct Connector(pub(crate) Security);
 struct UnexpectedTls;
 
 impl Connector {
-    /// The `security.protocol` of its connections, such as `SASL_SSL`.
+    /// Returns the `security.protocol` that this connector uses, such as `SASL_SSL`.
     pub fn security_protocol(&self) -> &'static str {
         let protocol = match (&self.0.login, &self.0.tls) {
             (None, None) => SecurityProtocol::Plaintext,
@@ -43,7 +43,8 @@ impl Connector {
     /// flushed. `limit` applies to connecting, and again to the handshakes.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] or [`Error::Authentication`].
+    /// Returns [`Error::Unreachable`] if connecting fails or times out, and [`Error::Authentication`] if the
+    /// TLS handshake or the login is rejected.
     pub async fn connect(
         &self,
         address: &Address,

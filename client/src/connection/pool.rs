@@ -1,4 +1,5 @@
-//! The connection pool. Connections are opened on demand, one per broker and lane, and reopened with backoff.
+//! The connection pool. Connections are opened on demand, and reopened with backoff. There is one for each
+//! broker and *lane*, which is a class of requests, such as metadata lookups or one consumer's fetches.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -38,7 +39,8 @@ impl OwnLane {
         Lane::Own(self.number)
     }
 
-    /// Lets go of the lane's connections. Each closes when its last request ends, and later requests open new ones.
+    /// Removes the lane's connections from the pool. Each closes when its last request ends, and later
+    /// requests open new connections.
     pub(crate) fn disconnect(&self) {
         let mut slots = self.pool.slots.lock().unwrap_or_else(PoisonError::into_inner);
         slots.retain(|(_, lane), _| *lane != self.lane());
@@ -100,9 +102,8 @@ impl Pool {
         Arc::new(OwnLane { pool: Arc::clone(self), number })
     }
 
-    /// The connection to a known broker.
-    ///
-    /// Waits for the reconnect backoff. Callers apply their own timeout.
+    /// Returns the connection to a known broker, and opens it if necessary. That includes waiting for the
+    /// reconnect backoff, so callers apply their own timeout.
     pub(crate) async fn broker(
         &self,
         id: BrokerId,
@@ -182,7 +183,7 @@ impl Pool {
 }
 
 impl Slot {
-    /// Stores the result of an attempt to connect, and sets the time before which no other may begin.
+    /// Stores the result of an attempt to connect, and sets the earliest time for the next attempt.
     fn record(&mut self, result: &Result<Arc<Connection>, Error>, config: &ClientConfig) {
         let now = Instant::now();
         match result {

@@ -43,7 +43,7 @@ pub(super) enum LoginError {
 #[error("{NO_TOKEN} from {0}")]
 pub(super) struct NoToken(#[from] pub(super) EndpointError);
 
-/// Returns what proves the client's identity now: its password, or a message with a current token.
+/// Returns the secret to log in with: the password, or the first OAUTHBEARER message with a current token.
 ///
 /// Call this before [`log_in`] begins, because a token endpoint may take longer than a broker waits.
 pub(super) async fn credential(login: &Login) -> Result<Secret, NoToken> {
@@ -53,7 +53,7 @@ pub(super) async fn credential(login: &Login) -> Result<Secret, NoToken> {
     }
 }
 
-/// Authenticates, and returns when to do so again if the broker limits the session.
+/// Authenticates. Returns the time at which to re-authenticate, or `None` if the session does not expire.
 pub(super) async fn log_in(
     channel: &mut impl RoundTrip,
     login: &Login,
@@ -80,7 +80,8 @@ pub(super) async fn log_in(
         Login::OAuthBearer(tokens) => {
             let response = send_token(channel, credential.expose().to_owned()).await?;
             if !response.auth_bytes.is_empty() {
-                // The challenge is an error, which the broker repeats after this acknowledgement.
+                // A challenge means that the token was rejected. The broker sends its error code only after
+                // the client has acknowledged the challenge (RFC 7628).
                 tokens.expire().await;
                 send_token(channel, oauthbearer::SEPARATOR.to_owned()).await?;
                 return Err(SaslError::Malformed.into());

@@ -18,10 +18,10 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long one address is tried alone before the next is tried in parallel (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// How long a look-up may take before the name's last addresses are used.
+/// How long to wait for DNS before falling back to the addresses from the name's previous look-up.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Looks up all names at once, and waits at most `limit` until one has an address or all have failed.
+/// Looks up all host names concurrently. Returns when one has resolved, all have failed, or `limit` is over.
 pub(super) async fn resolve_any(addresses: &[Address], limit: Duration) {
     let resolver = Resolver::system();
     let budget = LookupBudget { first: limit, refresh: Duration::ZERO };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use minikafka_wire as wire;
 use tokio::time::Instant;
 
-/// A request that this client sends.
+/// A request that this client sends. The trait lets a connection read the throttle time of any response.
 pub(crate) trait Request: wire::Request {
     /// The response's `ThrottleTimeMs`.
     fn throttle_ms(response: &Self::Response) -> i32;

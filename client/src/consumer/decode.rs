@@ -47,7 +47,7 @@ pub struct ConsumerRecord {
 }
 
 impl ConsumerRecord {
-    /// The value of the last header with this name. It is `None` if there is no such header, or if its value is null.
+    /// Returns the value of the last header with this name, or `None` if there is none or its value is null.
     pub fn header(&self, name: &str) -> Option<&Bytes> {
         self.headers.iter().rev().find(|header| header.key == name)?.value.as_ref()
     }
@@ -112,7 +112,7 @@ impl Reach {
 /// The result of advancing through the fetched data.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// A record and the next offset.
+    /// A record, and the offset after it.
     Record(ConsumerRecord, Offset),
     /// A batch has been read to its end, or skipped. The position moves to the end of the batch, which may
     /// lie beyond the last returned record.
@@ -257,7 +257,7 @@ impl Fetched {
         self.current.as_ref().map(|(_, header)| header.timestamp_type())
     }
 
-    /// Verifies and opens a batch. A hidden batch yields no records.
+    /// Verifies and decompresses a batch. Returns its header, and its records unless it is hidden or empty.
     fn open(&mut self, batch: &Bytes) -> Result<(BatchHeader, Option<Records>), Error> {
         let header =
             BatchHeader::parse(batch).map_err(|error| damaged(&self.place, self.from, error.to_string()))?;
@@ -365,8 +365,8 @@ struct LegacyPrefix {
     size: usize,
 }
 
-/// Measures the leading messages in an old format, so that they can be reported and skipped together. It
-/// stops at one that is incomplete, or has an implausible offset.
+/// Finds the old-format messages at the start of `bytes`, so that they can be reported and skipped together.
+/// The scan stops at a message that is incomplete, or has an implausible offset.
 fn legacy_prefix(bytes: &[u8], from: Offset) -> Option<LegacyPrefix> {
     // Every format begins with an offset and a length, and has its magic byte here.
     const MAGIC_AT: usize = 16;

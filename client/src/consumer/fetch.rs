@@ -146,8 +146,7 @@ impl FetchResult {
         FetchResult { error: BrokerError::from_wire(response.error_code, None), partitions, hints }
     }
 
-    /// Marks the partitions that follow more than `nearly_full` bytes, and so got only the space that was
-    /// left.
+    /// Sets `is_leftover` for each partition that comes after more than `nearly_full` bytes of records.
     ///
     /// A broker fills a response in request order, and a partition that was served moves to the end of the
     /// next request. A marked partition does not count as served. Otherwise it could stay at the end of every

@@ -1,14 +1,14 @@
 //! Chooses how many bytes a fetch asks for.
 //!
 //! One fetch is in flight for each broker, so a link with a long round trip needs large responses to stay
-//! busy. On a short link they are slower: glibc maps a new buffer for each allocation above 32 MiB, and each
-//! of its pages faults. Reusing such buffers instead would keep them in memory while the consumer is idle.
+//! busy. With a short round trip, large responses are slower: glibc maps new memory for each allocation above
+//! 32 MiB, and every page faults. Reusing such buffers would keep them in memory while the consumer is idle.
 
 use std::time::Duration;
 
 use crate::config::ClientConfig;
 
-/// The size for the shortest links.
+/// The size of a fetch when the round trip takes about a millisecond or less.
 const MIN_BYTES: usize = 8 << 20;
 /// How many bytes to request for each microsecond of round trip. At 1 GB/s, a response then takes eight times
 /// as long as the round trip before it, so the link is rarely idle.

@@ -41,9 +41,9 @@ use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION};
 use crate::shared::{Shared, known_topic};
 
-/// A response this long after `fetch.max.wait.ms` suggests that the broker is stalled.
+/// A broker may be stalled if its response takes this much longer than `fetch.max.wait.ms`.
 const STALL_MARGIN: Duration = Duration::from_secs(2);
-/// The shortest wait that a fetch gets in place of `fetch.max.wait.ms`.
+/// The lower limit of the shortened maximum wait in a Fetch to a draining broker.
 const MIN_WAIT: Duration = Duration::from_millis(5);
 /// How long a partition waits for the metadata to reach its position's leader epoch. Refreshes are spread
 /// over the brokers, so a broker with newer metadata is queried well within this time.
@@ -73,7 +73,7 @@ pub(super) struct Fetcher {
     handler: ResponseHandler,
 }
 
-/// What one scan of the partitions is based on, and what it has decided so far.
+/// The inputs of one scan of the partitions, followed by the requests and errors that it has collected.
 struct Round<'a> {
     view: &'a ClusterView,
     now: Instant,
@@ -158,7 +158,7 @@ impl Fetcher {
         }
     }
 
-    /// Runs one round. Returns when the next is due, if a partition is backing off.
+    /// Runs one round. If a partition is backing off, returns the time at which the next round is due.
     fn send_requests(&mut self, table: &mut Table) -> Option<Instant> {
         let view = self.shared.metadata_cache.view();
         let now = Instant::now();
@@ -199,8 +199,8 @@ impl Fetcher {
         round.wake_at
     }
 
-    /// Adds the partition to its leader's lookups if it needs one, or else to its broker's Fetch, unless it must
-    /// wait.
+    /// Adds the partition to this round's lookups if it needs a lookup, or else to a Fetch. It is added to
+    /// neither while it must wait, for example for a response, a backoff or a leader.
     fn plan_request(&self, round: &mut Round<'_>, key: &PartitionKey, position: &mut Position) {
         let (topic, partition) = key;
         let topic_id = round.view.topic(topic).and_then(|topic| topic.id);
@@ -232,8 +232,8 @@ impl Fetcher {
             return;
         };
 
-        // Wait for fresh metadata in two cases: its id for the topic differs from the one that the group has
-        // assigned, or it is older than the position.
+        // Wait for fresh metadata if the cached topic id differs from the one that the group has assigned, or
+        // if the cached leader epoch is older than the position's.
         let assigned_id = round.assigned_topics.get(&**topic).copied();
         let has_unassigned_id = assigned_id.zip(topic_id).is_some_and(|(assigned, known)| assigned != known);
         let is_same_topic = !position.fetch_at.is_of_another_topic(topic_id);
@@ -304,11 +304,11 @@ impl Fetcher {
         }
     }
 
-    /// How long a broker may hold a Fetch. `draining_for` is how long ago a buffer of one of its partitions
-    /// became full, if there is one.
+    /// Returns how long a broker may hold a Fetch. For a draining broker, `draining_for` is the time since
+    /// the latest of its partitions' buffers became full.
     ///
-    /// That duration is also the wait. A buffer that has just become full may be read soon, and then needs
-    /// the next Fetch. One that has been full for long probably stays full.
+    /// The wait equals that time, up to `fetch.max.wait.ms`. A buffer that became full 10 ms ago may be read
+    /// soon, and then needs the next Fetch. A buffer that has been full for seconds probably stays full.
     fn max_wait(&self, draining_for: Option<Duration>) -> Duration {
         let configured = self.shared.config.fetch_max_wait;
         match draining_for {
@@ -371,8 +371,8 @@ impl Drop for Fetcher {
     }
 }
 
-/// The brokers of partitions with a full buffer, and when the latest became full. A fetch without such a
-/// partition could wait for `fetch.max.wait.ms`, and hold up that partition's next fetch.
+/// Returns each broker that serves a partition with a full buffer, with the time at which the latest such
+/// buffer became full. The module's comment explains why these brokers are treated differently.
 fn draining_brokers(table: &Table, view: &ClusterView, now: Instant) -> BTreeMap<BrokerId, Instant> {
     let mut brokers = BTreeMap::new();
     for ((topic, partition), position) in &table.partitions {

@@ -21,8 +21,8 @@ pub struct GroupMetadata {
 struct Member {
     identity: Identity,
     positions: Positions,
-    /// The consumer's count of revocations at that time. A later revocation voids the offsets of its
-    /// partition.
+    /// The consumer's count of revocations at that time. The transaction cannot commit an offset for a
+    /// partition that is revoked later.
     revocations: u64,
 }
 

@@ -1,5 +1,5 @@
-//! What the fetcher needs to apply responses to the positions. The methods for Fetch are in `response.rs`,
-//! and those for lookups in `validate.rs`.
+//! The handler with which the fetcher applies responses to the positions. Its methods for Fetch are in
+//! `response.rs`, and those for lookups in `validate.rs`.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ pub(super) struct ResponseHandler {
     pub(super) shared: Arc<Shared>,
     pub(super) positions: Positions,
     pub(super) backoff: Backoff,
-    /// The number of successful fetch responses so far. It dates each partition's last turn (`last_served`).
+    /// The number of successful fetch responses so far. `Position::last_served` holds a value of this count.
     pub(super) responses: u64,
 }
 
 impl ResponseHandler {
-    /// The reset target for an out-of-range position. `None` leaves it to the application.
+    /// Returns where `auto.offset.reset` moves an invalid position, or `None` if the application must seek.
     pub(super) fn reset_target(&self) -> Option<Start> {
         Start::of_policy(self.shared.config.auto_offset_reset)
     }

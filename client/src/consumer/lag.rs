@@ -1,5 +1,5 @@
-//! Looks up the end of each partition that is not being fetched. Its lag would otherwise stop growing just
-//! when the application is stuck.
+//! Looks up the end offset of each partition that is not being fetched. The reported lag would otherwise stop
+//! growing just when the application is stuck.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -36,7 +36,7 @@ pub(super) async fn refresh_periodically(shared: &Shared, positions: &Positions)
     }
 }
 
-/// A lookup for each partition that has a leader, and no request in flight.
+/// Builds a lookup for each partition that has a leader and no request in flight.
 fn lookups_by_leader(shared: &Shared, positions: &Positions) -> BTreeMap<BrokerId, Vec<Lookup>> {
     let view = shared.metadata_cache.view();
     let mut by_leader: BTreeMap<BrokerId, Vec<Lookup>> = BTreeMap::new();

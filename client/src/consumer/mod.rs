@@ -10,9 +10,9 @@
 //!
 //! # One record
 //!
-//! 1. `positions.rs` assigns the partition, and wakes the fetcher. Seeks and pauses come the same way.
-//! 2. `fetcher.rs` decides which request the partition needs. First that may be a lookup in `validate.rs`: of
-//!    the start offset, or of a truncation after a leader change.
+//! 1. `positions.rs` assigns the partition, and wakes the fetcher. It also handles seeks and pauses.
+//! 2. `fetcher.rs` decides which request the partition needs. Before a Fetch, `validate.rs` may have to look
+//!    up the start offset, or check for a truncation after a leader change.
 //! 3. `fetch.rs` sends one Fetch for all ready partitions of a broker. `fetch_size.rs` chooses its size.
 //! 4. `response.rs` appends each partition's batches to its buffer, or handles its error.
 //! 5. When the application polls, `table.rs` takes the oldest buffered response, and `decode.rs` decodes one

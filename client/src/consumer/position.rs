@@ -40,7 +40,7 @@ pub enum Start {
 }
 
 impl Start {
-    /// Where `auto.offset.reset` starts. `None` leaves it to the application.
+    /// Converts a value of `auto.offset.reset`. Returns `None` for `none`, where the application must seek.
     pub(crate) fn of_policy(policy: OffsetReset) -> Option<Start> {
         match policy {
             OffsetReset::Earliest => Some(Start::Earliest),
@@ -60,7 +60,7 @@ pub(super) enum FetchEvent {
 /// An entry of a partition's buffer.
 #[derive(Debug)]
 pub(super) struct Buffered {
-    /// Its place in the order of arrival, among all partitions.
+    /// A sequence number that orders the entries of all partitions by their arrival.
     pub(super) number: u64,
     pub(super) arrived: Instant,
     pub(super) event: FetchEvent,
@@ -79,7 +79,7 @@ struct Reset {
 pub(super) struct Position {
     /// Changes with each assignment and seek, which invalidates the request in flight.
     pub(super) generation: u64,
-    /// The next record that the application gets, once known.
+    /// The position of the next record that the application gets, or `None` until that is known.
     pub(super) next: Option<LogPosition>,
     /// How far the application has processed the records that it got.
     pub(super) progress: Progress,
@@ -211,8 +211,8 @@ impl Position {
         }
     }
 
-    /// Gives up the invalid `fetch_at`, so that the fetcher looks up `start`. With `None`, the partition
-    /// waits for a seek.
+    /// Marks `fetch_at` as invalid, and makes the fetcher look up `start` in its place. With `None`, the
+    /// partition waits for a seek.
     pub(super) fn reset(&mut self, start: Option<Start>) {
         self.last_reset = Some(Reset { from: self.fetch_at, to: None });
         self.start = start;
@@ -225,7 +225,7 @@ impl Position {
         self.last_reset = Some(Reset { from: invalid, to: self.next });
     }
 
-    /// Records the topic id that a broker has confirmed in all offsets of this partition. Offsets that carry
+    /// Tags all offsets of this partition with the topic id that a broker has confirmed. Offsets that carry
     /// another id are from a deleted topic of the same name, and are dropped.
     pub(super) fn confirm_topic(&mut self, id: Option<TopicId>) {
         if id.is_none() || id == self.fetch_at.topic_id {
@@ -242,8 +242,8 @@ impl Position {
         self.progress.confirm_topic(id, self.next);
     }
 
-    /// Where the uncommitted records begin: at the commit, or else at the first record that was returned.
-    /// `None` if there is neither.
+    /// Returns where the uncommitted records begin: at the commit, or else at the first record that was
+    /// returned. Returns `None` if there is neither.
     ///
     /// If a reset has shown that offset to be invalid, this is the offset that the reset chose. Otherwise
     /// `auto.offset.reset=latest` would apply twice, and skip all records in between:
@@ -289,8 +289,8 @@ impl Position {
         self.meter.counters.retries += 1;
     }
 
-    /// The event for an error that the next attempt will repeat. It is `None` while the buffer ends with an
-    /// unread error, so that repetitions do not pile up.
+    /// Wraps an error that the next attempt will repeat, for the buffer. Returns `None` if the buffer already
+    /// ends with an unread error, so that repetitions do not pile up.
     pub(super) fn recurring_error(&self, error: Error) -> Option<FetchEvent> {
         match self.buffer.back() {
             Some(Buffered { event: FetchEvent::Error(_), .. }) => None,
@@ -326,8 +326,8 @@ impl Position {
         Some(entry_that_filled_it.arrived)
     }
 
-    /// Returns the next record or error of the oldest buffered entry, and advances the position. At the end
-    /// of a response it removes that and returns `None`, although more may be buffered.
+    /// Returns the next record or error of the oldest buffered entry, and advances the position. If that
+    /// entry is exhausted, it is removed and the result is `None`, although more entries may be buffered.
     ///
     /// An unreadable batch is reported and skipped. With `stops_at_damage`, it stops the partition instead.
     pub(super) fn read(&mut self, stops_at_damage: bool) -> Option<Result<ConsumerRecord, Error>> {

@@ -38,8 +38,8 @@ impl Positions {
         get(self.table().partitions.get(&key_of(topic, partition))?)
     }
 
-    /// Changes whether a partition is read. Returns `false` if it is not assigned, or else the result of
-    /// `change`.
+    /// Runs `change`, which may pause or resume a partition, and wakes its stream and the fetcher. Returns
+    /// the result of `change`, or `false` if the partition is not assigned.
     fn change(&self, topic: &str, partition: i32, change: impl FnOnce(&mut Position) -> bool) -> bool {
         let key = key_of(topic, partition);
         let mut table = self.table();
@@ -97,8 +97,8 @@ impl Positions {
         });
     }
 
-    /// Moves back to an unfinished record, unless a seek has already gone further back. It also counts an
-    /// error in the metrics.
+    /// Moves the position back to a record that the application has not finished, unless a seek has already
+    /// gone further back. It also counts an error in the metrics.
     pub(crate) fn repeat_from(&self, key: &PartitionKey, unfinished: Offset) {
         self.move_back(key, |position| {
             let current = position.next?;
@@ -195,7 +195,7 @@ impl Positions {
         self.table().other_counters.errors += 1;
     }
 
-    /// Whether a partition has neither a position nor a start to resolve.
+    /// Whether a partition has neither a position nor a `Start` to look up, and so waits for a seek.
     pub(crate) fn is_unset(&self, (topic, partition): &TopicPartition) -> bool {
         let is_unset = |position: &Position| Some(position.next.is_none() && position.start.is_none());
         self.inspect(topic, *partition, is_unset).unwrap_or(false)
@@ -215,8 +215,8 @@ impl Positions {
     /// read.
     ///
     /// An offset without a leader epoch gets the epoch of the last returned record, unless the offset lies
-    /// beyond the position. With that epoch, the partition's next owner detects a truncation, and does not
-    /// reset at a former leader.
+    /// beyond the position. The epoch lets the partition's next owner detect a truncation, and keeps it from
+    /// fetching from a former leader, whose `OFFSET_OUT_OF_RANGE` would cause a reset.
     pub(crate) fn commits_of(&self, offsets: &Offsets) -> Commits {
         let table = self.table();
         let commit_of = |(key @ (topic, partition), offset): (&TopicPartition, &CommittedOffset)| {
@@ -303,7 +303,7 @@ impl Positions {
         self.set_paused(topic, partition, false)
     }
 
-    /// Gives up the unreadable batch at which a partition has stopped, so that commits can pass its records.
+    /// Skips the unreadable batch at which a partition has stopped, so that commits can pass its records.
     /// Returns `false` if the partition has not stopped at one.
     pub fn skip_batch(&self, topic: &str, partition: i32) -> bool {
         self.change(topic, partition, |position| {
@@ -354,7 +354,7 @@ impl Positions {
         self.caught_up_with(0).await;
     }
 
-    /// Like [`Positions::caught_up`], but also waits until this many partitions are assigned.
+    /// Like [`Positions::caught_up`], but also waits until at least `min_partitions` are assigned.
     pub(crate) async fn caught_up_with(&self, min_partitions: usize) {
         let is_caught_up = || {
             let table = self.table();

@@ -42,7 +42,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Records the topic id that a broker has confirmed in all offsets. If they are from a deleted topic of
+    /// Tags all offsets with the topic id that a broker has confirmed. If they are from a deleted topic of
     /// the same name, the progress starts again at `position`.
     pub(super) fn confirm_topic(&mut self, id: Option<TopicId>, position: Option<LogPosition>) {
         if self.stored.as_ref().is_some_and(|stored| stored.position.is_of_another_topic(id)) {
@@ -124,8 +124,8 @@ impl Progress {
         (returned.last >= stored).then(|| stored.max(returned.first.offset))
     }
 
-    /// Returns the offset to commit. Once the last returned record is stored, that is the position, so that
-    /// transaction markers and aborted records leave no lag.
+    /// Returns the offset to commit, which is normally the stored offset. Once the last returned record is
+    /// stored, it is `position` instead, so that transaction markers and aborted records leave no lag.
     pub(super) fn to_commit(&self, position: Option<LogPosition>) -> Option<Commit> {
         let stored = self.stored_offset()?;
         let is_done = self.returned.is_some_and(|returned| returned.last.next() == stored);

@@ -52,7 +52,7 @@ impl ResponseHandler {
                 continue;
             };
             let Some(data) = partitions.remove(&target.key) else {
-                // The partition did not fit into the response.
+                // The response omits the partition, as the empty response to a throttled Fetch does.
                 position.not_before = Some(retry_at);
                 continue;
             };
@@ -69,7 +69,7 @@ impl ResponseHandler {
         }
     }
 
-    /// After an error of the entire request, each partition backs off and returns to its leader.
+    /// Handles an error of the entire request. Each partition backs off, and then fetches from its leader.
     fn fetch_failed(&self, table: &mut Table, targets: &[FetchTarget], error: Error, retry_at: Instant) {
         tracing::debug!("{error}");
         for target in targets {
@@ -177,8 +177,8 @@ impl ResponseHandler {
             return None;
         }
 
-        // The buffered records come first, or a commit of the new position would pass them. The retry gets
-        // this error again.
+        // Put off the reset until the application has read the buffered records, or a commit of the new
+        // position would skip them. The retry gets this error again.
         position.retry_at(retry_at);
         if !position.buffer.is_empty() {
             return None;
@@ -194,7 +194,8 @@ impl ResponseHandler {
         None
     }
 
-    /// Retries at the leader after any other error, and reports it unless it is likely to pass.
+    /// Handles any partition error but `OFFSET_OUT_OF_RANGE`. The fetch is retried at the leader, and the
+    /// error is reported unless it is likely to be temporary.
     fn handle_error(
         &self,
         target: &FetchTarget,

@@ -3,7 +3,8 @@
 //! The coordinator's check of the generation is not enough. A member that loses its partitions and rejoins an
 //! unchanged group keeps its generation, but reads the uncommitted records a second time.
 //!
-//! A recreated topic and a truncated log count as revocations too, because they void the offsets that were read.
+//! A recreated topic and a truncated log count as revocations too, because the offsets that were read no
+//! longer apply.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::coordinator::TopicPartition;
 pub(super) struct Revocations {
     /// How many partitions the consumer has given up.
     count: u64,
-    /// The number of each partition's last revocation, counted from 1.
+    /// For each partition, the value of `count` just after its last revocation.
     last: BTreeMap<TopicPartition, u64>,
 }
 

@@ -39,8 +39,8 @@ pub(super) struct Signals {
 pub(super) struct Table {
     pub(super) partitions: BTreeMap<PartitionKey, Position>,
     pub(super) topic_names: TopicNames,
-    /// The topics of a member whose partitions are assigned by id (KIP-848). It must not follow a name to a
-    /// recreated topic, whose partitions may belong to others.
+    /// The topic ids under which the group has assigned the partitions (KIP-848). The consumer must not read
+    /// a recreated topic of the same name, whose partitions may belong to other members.
     pub(super) assigned_topics: Arc<TopicIds>,
     /// Lets a transaction notice that the offsets it has read no longer apply.
     pub(super) revocations: Revocations,
@@ -63,7 +63,7 @@ pub(super) struct Table {
     /// The counter that numbers both the positions' generations and the buffered responses.
     last_number: u64,
 
-    /// The counts of removed partitions, and the errors that concern no single partition.
+    /// The metrics counters of partitions that were removed, plus the errors that concern no partition.
     pub(super) other_counters: Counters,
     /// The sum of all counters, as of the last snapshot.
     total: Meter,
@@ -142,8 +142,8 @@ impl Table {
         wake(&mut self.reader);
     }
 
-    /// Offers the buffer of a readable partition to the stream that reads it, and wakes that stream. Call it
-    /// when the buffer has grown, or a pause or a stop has ended.
+    /// Makes the buffer of a readable partition available to the stream that reads it, and wakes that stream.
+    /// Call it when the buffer has grown, or a pause or a stop has ended.
     pub(super) fn schedule(&mut self, key: &PartitionKey) {
         let Some(position) = self.partitions.get_mut(key) else { return };
         if !position.is_readable() {
@@ -235,7 +235,7 @@ impl Table {
     }
 }
 
-/// Reads one item, and signals the fetcher and the waiting tasks unless that is a record.
+/// Reads one item. Unless the item is a record, it also wakes the fetcher and the tasks that await progress.
 fn read(
     position: &mut Position,
     stops_at_damage: bool,

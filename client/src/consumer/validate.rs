@@ -25,8 +25,8 @@ use crate::connection::Lane;
 use crate::error::Error;
 use crate::shared::Shared;
 
-/// Whether the position needs validation in this leader epoch. It does not before the first record, or if the
-/// broker reports no epochs.
+/// Whether the position must be checked for truncation in this leader epoch. That is false while the position
+/// has no epoch, as before the first record, and if the broker reports no epochs.
 pub(super) fn is_due(position: &Position, leader_epoch: Option<LeaderEpoch>) -> bool {
     let fetched_epoch = position.fetch_at.leader_epoch;
     fetched_epoch.is_some() && leader_epoch > fetched_epoch && leader_epoch > position.validated
@@ -156,7 +156,7 @@ impl ResponseHandler {
                     // Every record is older than the timestamp, so start at the end.
                     None => position.start = Some(Start::Latest),
                 }
-                // What this leader serves needs no check against its own log.
+                // The offset comes from this leader, so it needs no truncation check in this epoch.
                 position.validated = leader_epoch;
                 None
             }
@@ -185,9 +185,9 @@ impl ResponseHandler {
         }
     }
 
-    /// If the leader's log lacks fetched records, discards the buffer and fetches again from the position, or
-    /// from the divergence if that is lower. Returns an error if the application has got such records, or may
-    /// have.
+    /// Checks whether the leader's log lacks records that were fetched. If so, discards the buffer and
+    /// fetches again from the position, or from the point of divergence if that is lower. Returns an error if
+    /// the application has already received truncated records, or may have.
     fn follow_truncation(&self, key: &PartitionKey, position: &mut Position, end: EpochEnd) -> Option<Error> {
         let consumed = position.next.unwrap_or(position.fetch_at).offset;
         let error = |epoch, end_offset| Error::LogTruncation {
@@ -208,7 +208,7 @@ impl ResponseHandler {
 
         let divergence = truncated(position, end)?;
         position.move_to(consumed.min(divergence), Some(epoch));
-        // A rewind goes to `first_returned`, and must not pass the records that replace the truncated ones.
+        // A rewind goes to `first_returned`, and must not skip the records that replace the truncated ones.
         if let Some(first) = position.first_returned.as_mut().filter(|first| first.offset >= divergence) {
             *first = first.moved_to(divergence, Some(epoch));
         }

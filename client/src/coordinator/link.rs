@@ -125,13 +125,13 @@ impl Coordinator {
         Arc::strong_count(&self.busy) > 1
     }
 
-    /// A timeout that names the failure of the last attempt.
+    /// Builds a timeout error that includes the error of the last attempt.
     pub(crate) fn timed_out(&self, what: &str, after: Duration) -> Error {
         let last = self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Error::TimedOut { what: format!("{what} {}", self.subject()), after, last: last.map(Box::new) }
     }
 
-    /// Converts the error code of a response about this key.
+    /// Turns a response's error code, unless it is 0, into an error that names the group or transactional id.
     pub(crate) fn check(&self, code: i16, message: Option<String>) -> Result<(), Error> {
         BrokerError::check(code, message).map_err(|error| Error::broker(self.subject(), error))
     }
@@ -307,8 +307,8 @@ impl Coordinator {
     }
 }
 
-/// Whether the cached coordinator may be wrong. That holds after any retriable error, except those with which
-/// the right coordinator says that it is busy.
+/// Whether the error suggests that the coordinator has moved. Any retriable error does, except the two that
+/// the right coordinator returns while it is busy.
 fn suggests_move(error: &Error) -> bool {
     let is_busy = matches!(
         error.kafka_code(),

@@ -96,7 +96,7 @@ pub(super) fn topic_name<'a>(commits: &'a Commits, name: &'a str, id: Uuid) -> &
     by_id.map_or(name, |((name, _), _)| name)
 }
 
-/// Groups the commits by the name and id of their topic. `partition` makes the entry of a request.
+/// Groups the commits by their topic's name and id. `partition` converts each to the request's entry type.
 pub(super) fn commits_by_topic<T>(
     commits: &Commits,
     partition: fn(CommitPartition) -> T,
@@ -164,8 +164,8 @@ impl Coordinator {
         }
     }
 
-    /// Fetches the offsets of some or all partitions. Those without a commit are left out. With
-    /// `require_stable`, it waits for pending commits.
+    /// Fetches the committed offsets of `partitions`, or of all partitions for `None`. Partitions without a
+    /// commit are left out. With `require_stable`, it waits for pending commits.
     pub(crate) async fn fetch_offsets(
         &self,
         partitions: Option<&Partitions>,
@@ -198,7 +198,7 @@ impl Coordinator {
         wants_ids: bool,
     ) -> Result<(Offsets, TopicIds), Error> {
         self.retry("fetching the offsets of", |connection| async move {
-            // Each attempt reads the metadata again, because the coordinator refuses the id of a deleted topic.
+            // Each attempt rereads the metadata, because the coordinator refuses the id of a deleted topic.
             let view = self.shared.metadata_cache.view();
             let id_of = |(name, _): &TopicPartition| Some((name.clone(), view.topic(name)?.id?));
             let ids: Option<TopicIds> =

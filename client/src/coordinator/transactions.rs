@@ -36,7 +36,8 @@ pub(crate) enum TransactionProtocol {
 }
 
 impl TransactionProtocol {
-    /// The lowest and the highest version of EndTxn and TxnOffsetCommit.
+    /// The lowest and the highest version of EndTxn and TxnOffsetCommit in this protocol. Under V2,
+    /// TxnOffsetCommit may also use `WITH_TOPIC_IDS`.
     fn versions(self) -> (i16, i16) {
         match self {
             Self::V1 => (0, 4),

@@ -107,7 +107,7 @@ fn cooperative_sticky(members: &[Subscriber], counts: &PartitionCounts, shares: 
         }
     }
 
-    // Each other partition goes to the subscriber that has the fewest.
+    // Each remaining partition goes to the subscriber that has the fewest partitions.
     for partition in free {
         if let Some(member) = subscribers(members, &partition.0).min_by_key(|member| shares[*member].len()) {
             shares[member].push(partition);
@@ -145,8 +145,8 @@ struct Move {
     to: usize,
 }
 
-/// Finds a partition to pass to a subscriber that has at least two fewer, trying the largest share first.
-/// With a difference of one, the partition would move back and forth forever.
+/// Finds a partition to move to a subscriber whose share is smaller by at least two, trying the largest share
+/// first. With a difference of one, the partition would move back and forth forever.
 fn balancing_move(members: &[Subscriber], shares: &[Vec<TopicPartition>]) -> Option<Move> {
     let mut by_load: Vec<usize> = (0..members.len()).collect();
     by_load.sort_by_key(|member| shares[*member].len());

@@ -158,8 +158,7 @@ impl Classic {
         }
     }
 
-    /// Revokes all partitions except these. That waits for the application, so the heartbeats go on
-    /// meanwhile.
+    /// Revokes everything except `partitions`, and sends heartbeats while it waits for the application.
     async fn retain(&mut self, member: &Member, partitions: &Partitions) -> Result<(), Error> {
         select! {
             _ = member.retain(partitions.clone()) => Ok(()),
@@ -344,7 +343,7 @@ async fn partition_counts(member: &Member, topics: Topics) -> Result<PartitionCo
     Ok(topics.iter().map(|name| (name.clone(), count(name))).collect())
 }
 
-/// Returns when a topic of the group has been created, deleted or extended.
+/// Waits until a topic of the group has been created or deleted, or has gained partitions.
 async fn counts_changed(member: &Member, counts: &PartitionCounts) {
     let config = member.group.config();
     // A missing topic may be about to be created, so it is checked more often.
@@ -399,7 +398,7 @@ async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
     };
 
     // Cap the interval at half of the session timeout, because processing a record may block the runtime and
-    // delay the heartbeat by another third of it.
+    // delay the heartbeat by another third of that timeout.
     let interval = config.heartbeat_interval.min(config.session_timeout / 2);
     loop {
         session.heartbeat_due(interval).await;

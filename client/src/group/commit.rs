@@ -48,11 +48,12 @@ impl Group {
         .await
     }
 
-    /// Commits a record and all before it in its partition. If a later record was stored or committed this
-    /// way, that one's offset is committed.
+    /// Commits a record and all before it in its partition. If a later record was already stored, or passed
+    /// to this method, the commit includes that later record.
     ///
     /// # Errors
-    /// [`Error::StaleRecord`], or as [`Group::commit`].
+    /// Returns [`Error::StaleRecord`] if the partition was revoked or rewound after the record was read, and
+    /// otherwise the errors of [`Group::commit`].
     pub async fn commit_record(&self, record: &ConsumerRecord) -> Result<(), Error> {
         self.with_commit_lock(async {
             let stored = self.store(record)?;
@@ -87,7 +88,7 @@ impl Group {
             }
 
             let commits = self.state().positions.commits_of(offsets);
-            // Otherwise the next commit of the stored offsets would undo this one.
+            // Replace the stored offsets too, or the next commit of them would undo this commit.
             self.state().positions.set_stored(&commits);
             self.send_commit(commits).await
         })

@@ -83,7 +83,7 @@ impl GroupConsumerBuilder {
     /// Joins the group in the background. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// There is no topic, `group.id` is missing, or the group settings are invalid.
+    /// Returns an error if `topics` is empty, `group.id` is missing, or the group settings are invalid.
     pub fn subscribe(
         self,
         topics: impl IntoIterator<Item = impl Into<String>>,
@@ -159,7 +159,7 @@ pub struct GroupConsumer {
     group: Group,
     /// Errors from the membership task and the rebalancer. The stream ends when both have exited.
     errors: mpsc::Receiver<Error>,
-    /// Sends the time limit of `close`. Dropping it closes with the default.
+    /// Tells the membership task to close, within the time that is sent. Dropping it uses the default limit.
     stop: Option<oneshot::Sender<Duration>>,
     /// The membership task, which returns the result of closing.
     task: JoinHandle<Result<(), Error>>,
@@ -184,7 +184,7 @@ impl GroupConsumer {
         self.group.clone()
     }
 
-    /// Returns the handle that marks records as processed. From then on, polling and closing no longer do.
+    /// Returns the handle that marks records as processed. From then on, polling and closing mark no record.
     ///
     /// # Errors
     /// `enable.auto.offset.store` is not `false`, or the stream was polled before the first call.
@@ -203,8 +203,8 @@ impl GroupConsumer {
         Ok(OffsetStore(self.group.clone()))
     }
 
-    /// Warns if `enable.auto.offset.store=false` is set, but the program has taken no store. It would never
-    /// commit, so the setting is ignored.
+    /// Warns if `enable.auto.offset.store=false` is set, but the program has not called `offset_store`. Such
+    /// a program would never commit, so the setting is ignored.
     fn warn_of_unused_store(&self) {
         let extras = &self.group.state().coordinator.shared.extras;
         if extras.manual_offset_store && !self.group.state().gate.stores_offsets() {
@@ -224,8 +224,8 @@ impl GroupConsumer {
         self.close_within(CLOSE_TIMEOUT).await
     }
 
-    /// Like [`GroupConsumer::close`], with another time limit. A callback that is still running shortly
-    /// before it is cancelled.
+    /// Like [`GroupConsumer::close`], with another time limit. If the rebalance callback is still running
+    /// shortly before the limit, the callback is cancelled.
     ///
     /// # Errors
     /// As [`GroupConsumer::close`].

@@ -30,14 +30,14 @@ const LEAVE_EPOCH: i32 = -1;
 /// A static member leaves with this epoch and keeps its partitions until its session expires.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// Partitions by topic id, with the topic's name.
+/// Maps a topic id and a partition index to the topic's name.
 type NamedPartitions = BTreeMap<(Uuid, i32), String>;
 
 #[derive(Default)]
 pub(super) struct ConsumerProtocol {
     /// The latest assignment from the coordinator.
     target: BTreeSet<(Uuid, i32)>,
-    /// What heartbeats report. A partition stays here until its revocation is complete.
+    /// The partitions that heartbeats report as owned. One stays here until its revocation is complete.
     owned: NamedPartitions,
     /// The member epoch, from the last response.
     epoch: i32,
@@ -124,9 +124,9 @@ impl Protocol for ConsumerProtocol {
 impl ConsumerProtocol {
     /// Sends the first heartbeat.
     ///
-    /// A static member is refused while the coordinator has a member with its instance id. That may be this very
-    /// member, after an outage or a lost response. So it leaves under its own member id and tries again. If
-    /// another process has the instance id, the coordinator refuses the leave too.
+    /// A static member is refused while the coordinator has a member with its instance id. After an outage or
+    /// a lost response, that may be this very member, so it leaves under its own member id and tries again.
+    /// If another process has the instance id, the coordinator refuses the leave too.
     async fn join(&mut self, member: &Member) -> Result<(), Error> {
         loop {
             let refusal = match self.heartbeat(member).await {
@@ -146,7 +146,7 @@ impl ConsumerProtocol {
         }
     }
 
-    /// Adds the target's partitions whose topic id is in the metadata. The others must wait for their name.
+    /// Adds the target's partitions whose topic id is in the metadata. The rest wait for a metadata refresh.
     fn add_known_targets(&self, partitions: &mut NamedPartitions, view: &ClusterView) {
         let names: BTreeMap<Uuid, &String> =
             view.topics.values().filter_map(|topic| Some((topic.id?.0, &topic.name))).collect();
@@ -157,7 +157,7 @@ impl ConsumerProtocol {
         }
     }
 
-    /// Revokes all partitions except these. The heartbeats go on meanwhile, and still list the revoked ones.
+    /// Revokes everything except `partitions`. Heartbeats go on meanwhile, and still list all that is owned.
     async fn retain(&mut self, member: &Member, partitions: NamedPartitions) -> Result<(), Error> {
         select! {
             _ = member.retain(by_name(&partitions)) => self.owned = partitions,
@@ -224,8 +224,8 @@ impl ConsumerProtocol {
     }
 }
 
-/// The bits of a new member id. `RandomState` is seeded by the operating system, whereas `fastrand` is seeded
-/// by the clock and may repeat on another host.
+/// Returns 128 random bits for a member id. It uses `RandomState`, which the operating system seeds, because
+/// `fastrand` is seeded by the clock and may repeat on another host.
 pub(crate) fn random_id() -> u128 {
     if cfg!(test) {
         return fastrand::u128(..);

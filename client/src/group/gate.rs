@@ -65,7 +65,7 @@ impl Gate {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Marks the previous record as processed and returns the next, if `may_deliver` and the gate is open.
+    /// Marks the previous record as processed. Then polls the next if the gate is open and `may_deliver`.
     pub(super) fn poll(
         &self,
         consumer: &mut Consumer,
@@ -166,7 +166,7 @@ impl Gate {
         offsets
     }
 
-    /// Returns when the application has not polled for `limit`. It checks a flag [`CHECKS_PER_INTERVAL`]
+    /// Waits until the application has not polled for `limit`. It checks a flag [`CHECKS_PER_INTERVAL`]
     /// times per `limit`, so that a poll need not read the clock.
     pub(super) async fn stalled(&self, limit: Duration) {
         let mut checks_without_poll = 0;

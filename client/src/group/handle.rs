@@ -44,7 +44,7 @@ pub(super) struct GroupState {
     identity: Mutex<Identity>,
 }
 
-/// Converts an unset config to `None`.
+/// Converts the empty string, which stands for a setting that is not set, to `None`.
 pub(super) fn non_empty(text: &str) -> Option<String> {
     if text.is_empty() { None } else { Some(text.to_owned()) }
 }
@@ -86,7 +86,7 @@ impl Group {
     /// topics, whose records can arrive until then.
     ///
     /// # Errors
-    /// There is no topic.
+    /// Returns an error if `topics` is empty.
     pub fn subscribe(&self, topics: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
         self.0.subscription.send_replace(Subscription::named(topics)?);
         Ok(())

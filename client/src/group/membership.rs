@@ -62,7 +62,7 @@ struct Failures {
 /// The state of the membership task, through which a [`Protocol`] reaches the coordinator and the rebalancer.
 pub(super) struct Member {
     pub(super) group: Group,
-    /// The connection for joins and heartbeats. Commits use that of `group`, which no JoinGroup blocks.
+    /// The connection for joins and heartbeats. Commits use the one in `group`, which no JoinGroup blocks.
     pub(super) coordinator: Coordinator,
     /// The subscription, resolved to topic names.
     pub(super) topics: watch::Sender<Topics>,
@@ -230,7 +230,7 @@ impl Member {
         }
     }
 
-    /// Records why the membership was lost, and reports it if the application is the likely cause.
+    /// Records why the membership was lost. Reports an error if the likely cause is a blocked runtime.
     fn end_session(&self, error: Error, tolerated_block: Duration) {
         let session = &self.group.state().session;
         let blocked = session.longest_block();
@@ -295,13 +295,13 @@ impl Member {
         }
     }
 
-    /// Starts consuming the partitions that are new.
+    /// Has the rebalancer add those of `partitions` that are not assigned yet.
     pub(super) fn assign(&self, partitions: Partitions, generation: i32) {
         // `join_and_leave` notices if the rebalancer has exited.
         let _ = self.commands.send(Command::Assign { partitions, generation });
     }
 
-    /// Has the rebalancer revoke all partitions except these. The receiver then gets the result of the
+    /// Has the rebalancer revoke everything except `partitions`. The receiver then gets the result of the
     /// automatic commit, whose failure does not prevent the revocation.
     pub(super) fn retain(&self, partitions: Partitions) -> oneshot::Receiver<Result<(), Error>> {
         let (done, result) = oneshot::channel();
@@ -351,7 +351,7 @@ impl Member {
         }
     }
 
-    /// Reports an unexpected error at once, and retriable ones whenever they have lasted for
+    /// Reports a non-retriable error at once, and retriable errors whenever they have lasted for
     /// `default.api.timeout.ms`. Returns the number of failures in a row before this one.
     fn record_failure(&self, error: Error) -> u32 {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);

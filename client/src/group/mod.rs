@@ -28,7 +28,7 @@
 //! | `session.rs` | Makes time for heartbeats if processing blocks the runtime, and notices an expiry |
 //! | `offset_store.rs` | Lets the application say when a record is processed, in place of step 4 |
 //! | `partition_streams.rs` | Gives each partition its own stream |
-//! | `workers.rs` | Does for those streams what the gate does for the single one |
+//! | `workers.rs` | Tracks the record in progress on each partition's stream, in place of the gate |
 //! | `resets.rs` | Keeps `auto.offset.reset=latest` from skipping records after a rebalance |
 
 mod assignor;

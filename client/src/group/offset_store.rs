@@ -31,11 +31,12 @@ pub struct OffsetStore(pub(super) Group);
 
 impl OffsetStore {
     /// Marks a record as processed, **and all before it in its partition**. It sends no request, and never
-    /// lowers the stored offset. Pass the consumer's record or a clone: one that you have built yourself is taken for a
-    /// record of the current topic, even if that has been recreated.
+    /// lowers the stored offset. Pass the consumer's record or a clone. A record that you have built yourself
+    /// is assumed to belong to the current topic, even if the topic has been recreated.
     ///
     /// # Errors
-    /// [`Error::StaleRecord`], after which the application can continue.
+    /// Returns [`Error::StaleRecord`] if the partition was revoked or rewound after the record was read. The
+    /// application can continue after that error.
     pub fn store(&self, record: &ConsumerRecord) -> Result<(), Error> {
         self.0.store(record).map(drop)
     }

@@ -19,11 +19,11 @@ use crate::consumer::ConsumerRecord;
 use crate::error::Error;
 
 impl GroupConsumer {
-    /// Gives each assigned partition its own stream. To use an [`OffsetStore`](crate::OffsetStore) with them,
-    /// take it first.
+    /// Gives each assigned partition its own stream. To use an [`OffsetStore`](crate::OffsetStore) with these
+    /// streams, call `offset_store` before this method.
     ///
     /// # Errors
-    /// The consumer has been polled already.
+    /// Returns an error if the consumer has been polled already.
     pub fn into_partitions(self) -> Result<PartitionStreams, Error> {
         if self.was_polled {
             let problem = "call into_partitions() before the stream is first polled";
@@ -117,10 +117,10 @@ impl Stream for PartitionStreams {
 /// it is stored. Only finished records are committed, and a revocation waits for the current one. A stream
 /// that is not polled holds two fetch responses at most, and does not delay the other partitions.
 ///
-/// Adapters that read ahead, such as `chunks` and `buffered`, need the store.
+/// Adapters that read ahead, such as `chunks` and `buffered`, need an `OffsetStore`.
 ///
-/// If it is dropped before its end, as when its worker fails, [`PartitionStreams`] yields another after
-/// `retry.backoff.max.ms`. That one begins with the unfinished record.
+/// If the stream is dropped before its end, as when its worker fails, [`PartitionStreams`] yields a new
+/// stream after `retry.backoff.max.ms`. The new stream begins with the unfinished record.
 #[derive(Debug)]
 pub struct PartitionStream {
     group: Group,

@@ -54,7 +54,7 @@ pub(super) type Callback = Box<dyn FnMut(Rebalance, Group) -> BoxFuture<'static,
 pub(super) enum Command {
     /// Adds the partitions that are not assigned yet.
     Assign { partitions: Partitions, generation: i32 },
-    /// Removes all other partitions and responds with the result of the automatic commit.
+    /// Removes everything except `partitions`, and sends the result of the automatic commit to `done`.
     Retain { partitions: Partitions, done: oneshot::Sender<Result<(), Error>> },
 }
 
@@ -216,7 +216,7 @@ impl Drop for Rebalancer {
 }
 
 /// Fetches the committed offsets of new partitions, and retries until it has them. It waits for offsets that
-/// are pending in a transaction (KIP-447). Never completes for `None`.
+/// are pending in a transaction (KIP-447). Never completes if `partitions` is `None`.
 async fn fetch_start_offsets(
     group: &Group,
     partitions: Option<Partitions>,
@@ -230,7 +230,7 @@ async fn fetch_start_offsets(
     loop {
         match group.state().coordinator.fetch_start_offsets(&partitions).await {
             Ok(offsets) => return offsets,
-            // The next attempt reports the error again if it persists, so a full queue may drop it.
+            // A full queue may drop the error, because the next attempt reports it again if it persists.
             Err(error) => drop(errors.try_send(error)),
         }
         sleep(group.config().retry_backoff_max).await;

@@ -35,7 +35,7 @@ pub(super) struct Resets {
     assigned: BTreeMap<TopicPartition, Option<LogPosition>>,
     /// The resume points of revoked partitions.
     removed: BTreeMap<TopicPartition, ResumePoint>,
-    /// The id that each topic had when this member first read it. Empty unless `auto.offset.reset` is `latest`.
+    /// Each topic's id when this member first read it. Empty unless `auto.offset.reset` is `latest`.
     first_topic_ids: TopicIds,
     /// The partitions that have been read from the start of a recreated topic, with that topic's id. It is
     /// used only if the application does not commit.

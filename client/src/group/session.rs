@@ -88,7 +88,7 @@ impl State {
     /// With a stream per partition, many of the application's tasks can each take a record within one grant,
     /// await something, and only then block. Their blocks add up: twelve of 0.7 s outlast a session of 6 s.
     /// So after a block of more than a third of the session timeout, the quota drops to one record per tick.
-    /// It doubles after each tick that used the whole quota and was late by at most a twelfth.
+    /// It doubles after each tick that used the whole quota and was late by at most a twelfth of the timeout.
     fn adjust_quota(&mut self, lateness: Duration) {
         let Some(timeout) = self.timeout else { return };
         let is_dangerous = lateness > timeout / 3;
@@ -117,7 +117,7 @@ impl Session {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Is ready while a record may be delivered.
+    /// Returns `Ready` if a record may be delivered now. Otherwise the next grant wakes the caller.
     pub(super) fn poll_grant(&self, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.state();
         let now = Instant::now();
@@ -207,7 +207,7 @@ impl Session {
         lateness
     }
 
-    /// Begins a grant, and wakes the streams that wait for one. With `None`, it never ends.
+    /// Begins a grant, and wakes the streams that wait for one. If `until` is `None`, the grant never ends.
     fn grant(&self, until: Option<Instant>) {
         let mut state = self.state();
         state.deliver_until = until;
@@ -232,8 +232,8 @@ impl Session {
         state.expiry = None;
     }
 
-    /// Waits until the next heartbeat is due. The interval counts from when the last accepted one was sent, because
-    /// a blocked runtime may have read the response much later.
+    /// Waits until the next heartbeat is due. The interval counts from when the last accepted heartbeat was
+    /// sent, because a blocked runtime may have read the response much later.
     pub(super) async fn heartbeat_due(&self, interval: Duration) {
         let due = self.state().renewed_at.map_or_else(Instant::now, |sent| sent + interval);
         let _ = timeout_at(due, self.heartbeat_requested.notified()).await;
@@ -244,7 +244,7 @@ impl Session {
         self.heartbeat_requested.notify_one();
     }
 
-    /// Stops the session's clock until the result is dropped.
+    /// Stops the session's clock until the returned guard is dropped.
     pub(super) fn suspend(&self) -> impl Drop {
         debug_assert!(!self.state().is_suspended, "a member takes part in one rebalance at a time");
         self.state().is_suspended = true;
@@ -256,7 +256,7 @@ impl Session {
         !state.is_suspended && state.expires_at.is_some_and(|end| end <= Instant::now())
     }
 
-    /// Returns when no heartbeat has been accepted for a whole session.
+    /// Waits until no heartbeat has been accepted for a whole session timeout.
     pub(super) async fn expired(&self) {
         self.expired.notified().await;
     }
@@ -289,7 +289,7 @@ impl Drop for TickGuard<'_> {
     }
 }
 
-/// When dropped, puts off the session's expiry by the time for which it has existed.
+/// A guard that, when dropped, postpones the session's expiry by the time for which it was held.
 struct Suspension<'a> {
     session: &'a Session,
     since: Instant,

@@ -63,14 +63,14 @@ impl Resolver<'_> {
         }
     }
 
-    /// Publishes the names, and keeps checking their metadata. It waits for a missing topic, reports a denied
-    /// one, and returns the error of one that can never be read, such as an invalid name.
+    /// Publishes the names, and keeps checking their metadata. A missing topic is waited for, and an
+    /// authorization failure is reported. Returns only if a topic can never be read, as with an invalid name.
     async fn follow_names(&self, names: &Topics) -> Error {
         let cache = &self.shared.metadata_cache;
         names.iter().for_each(|name| cache.track(name, Interest::Read));
 
         // Wait briefly for the topics' metadata before publishing the names, which makes the member join.
-        // That request creates a missing topic, which would otherwise cause a second rebalance.
+        // The request may auto-create a missing topic, which after the join would cause a second rebalance.
         let mut updates = cache.subscribe();
         let described =
             updates.wait_for(|state| names.iter().all(|name| state.view.topics.contains_key(name)));

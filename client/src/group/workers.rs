@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use crate::consumer::{NextRecord, PartitionKey, Positions, key_of};
 use crate::coordinator::{Commit, Commits, Partitions};
 
-/// Identifies a stream among all that its partition has had.
+/// Identifies one stream of a partition. A partition gets a new stream if its previous one is dropped.
 #[derive(Debug)]
 pub(super) struct StreamId {
     /// The topic and the partition.
@@ -75,7 +75,7 @@ impl State {
 pub(super) enum Offer {
     /// A partition gets this new stream.
     Now(StreamId),
-    /// The next offer is due then, after the backoff for a dropped stream.
+    /// The next offer is due at this time, when the backoff for a dropped stream ends.
     At(Instant),
     /// No partition needs a stream.
     None,
@@ -152,7 +152,7 @@ impl Workers {
         item
     }
 
-    /// Offers the partition of a dropped stream again, from its first unfinished record.
+    /// Handles a dropped stream. Its partition is offered again, starting at the first unfinished record.
     pub(super) fn release(&self, id: &StreamId, stores_offsets: bool, backoff: Duration) {
         let mut state = self.state();
         let Some(worker) = state.worker(id) else { return };
