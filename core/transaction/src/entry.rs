@@ -10,7 +10,7 @@
 //! The last marker is in      The complete record is written, and the held requests run.
 //! ```
 //!
-//! To *hold* a request is to let it wait here, where Kafka would fail it with CONCURRENT_TRANSACTIONS.
+//! To *hold* a request is to let it wait in the entry. Kafka would fail it with CONCURRENT_TRANSACTIONS.
 
 use std::mem;
 use std::sync::Arc;

@@ -62,7 +62,7 @@ impl Request {
 /// Checks a transactional id.
 ///
 /// # Errors
-/// The id is empty, or does not fit in a record key.
+/// Returns INVALID_REQUEST if the id is empty, or does not fit in a record key.
 pub fn validate_id(id: &str) -> Result<(), ErrorCode> {
     if (1..=i16::MAX as usize).contains(&id.len()) { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
 }
@@ -107,7 +107,7 @@ pub enum Body {
 pub enum AddMode {
     /// The producer adds partitions before it writes to them (KIP-98).
     Explicit,
-    /// A leader checks that such a producer has added its partitions.
+    /// A leader checks that a KIP-98 producer has added the partitions that it writes to.
     Verify,
     /// A leader adds its partitions at the producer's first write (KIP-890).
     Implicit,
@@ -152,8 +152,8 @@ impl Response {
     }
 }
 
-/// One attempt to write a marker. It may be lost, but must not arrive after a later one to the same broker:
-/// under KIP-98, a late copy would end the producer's next transaction.
+/// One attempt to write a marker. It may be lost, but must not arrive after a later attempt at the same
+/// broker: under KIP-98, a late copy would end the producer's next transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MarkerWrite {
     pub transactional_id: Arc<str>,
@@ -200,7 +200,7 @@ pub enum EndCause {
     TimedOut,
 }
 
-/// Something to send, log or count.
+/// An event that the runtime acts on: it sends a marker, or updates its log and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TransactionEvent {
     /// A marker to send.

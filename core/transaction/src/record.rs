@@ -35,7 +35,7 @@ pub enum ReplayError {
     UnknownState(i8),
 }
 
-/// Writes the state of an id, or its tombstone. If that cannot be encoded, the shard rolls back.
+/// Writes the state of an id, or a tombstone for `None`. An encoding error rolls the shard back.
 pub(crate) fn write(cx: &mut TransactionContext, id: &str, transaction: Option<&Transaction>) {
     let key = embedded::encode(&TransactionKey { transactional_id: id.to_owned() }, KEY_TYPE, false);
     match (key, transaction.map(encode).transpose()) {

@@ -81,7 +81,7 @@ pub(crate) type NamedPartition = (Arc<str>, PartitionIndex);
 /// A transactional id's producer and latest transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
-    /// The producer. In a prepare state, this is what the markers carry.
+    /// The producer id and epoch. In a prepare state, these are the values that the markers carry.
     pub producer: Producer,
     /// The phase.
     pub state: TransactionState,
@@ -91,7 +91,7 @@ pub struct Transaction {
     pub started: Option<WallMs>,
     /// The partitions that have no marker yet, by topic name.
     pub partitions: BTreeSet<NamedPartition>,
-    /// When the state was last stored. An idle id expires counting from then.
+    /// When the state was last stored. The expiry of an idle id counts from this time.
     pub(crate) updated: WallMs,
     /// The id and epoch that the same client had before the last epoch change. A request with them is a
     /// retry.

@@ -88,7 +88,7 @@ fn check_can_serve(cx: &TransactionContext, request: &Request) -> Result<(), Err
     Ok(())
 }
 
-/// Whether the metadata has a later leadership for this id's partition, which the replica has yet to apply.
+/// Whether the metadata shows that this coordinator was replaced, although its replica has yet to apply that.
 /// Serving requests with such metadata could lose a marker:
 ///
 /// 1. The metadata moves the coordinator from broker 1 to broker 2, and then creates topic `t`.

@@ -1,4 +1,4 @@
-//! What remains after nodes leave. The lab's predictions and the safe-to-stop check share these rules.
+//! Predicts the quorum and a partition's leader after nodes leave, for the lab and the safe-to-stop check.
 
 use minikafka_explain::Election;
 

@@ -4,8 +4,8 @@
 //! partitions are keyed by [`partition_key`]. The format is internal and may change between releases. "Absent
 //! up to 0.3.0" on a field means that nodes of that release and earlier ones do not send it.
 //!
-//! [`safe_to_stop`] predicts from the same [`Metadata`] what stopping a node would lose, and [`collect`] gathers the
-//! evidence for `explain`.
+//! [`safe_to_stop`] predicts from the same [`Metadata`] what stopping a node would lose, and [`collect`]
+//! gathers the evidence for `explain`.
 
 pub mod collect;
 mod failover;
@@ -52,7 +52,7 @@ pub struct WatchRequest {
     pub after: u64,
     /// The node returns its metadata only if that is newer than this offset.
     pub metadata_offset: Option<i64>,
-    /// Whether to return the offsets of all partitions that the node leads, and the groups that it coordinates.
+    /// Whether to return the offsets of all partitions that the node leads, and the groups it coordinates.
     pub led: bool,
     /// The *watched* partitions, which the node reports in detail.
     pub questions: Vec<PartitionQuery>,
@@ -87,8 +87,8 @@ pub struct Report {
     pub roles: Roles,
 }
 
-/// A [`Report`] as it is sent, which is used only to deserialize one. With `#[serde(flatten)]`, serde would
-/// first copy all of the flattened content.
+/// The wire form of a [`Report`], used only for deserializing. With `#[serde(flatten)]`, serde would first
+/// copy all of the flattened content.
 #[derive(Deserialize)]
 struct FlatReport {
     incarnation: u64,
@@ -268,7 +268,7 @@ pub struct Metadata {
     pub overrides: Option<TopicOverrides>,
 }
 
-/// The topics that have their own value of a setting. The others inherit a default, which may differ between nodes.
+/// The topics that have their own value of a setting. Other topics use a default, which may vary by node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct TopicOverrides {
     pub min_isr: BTreeSet<String>,

@@ -4,7 +4,7 @@
 use minikafka_model::batch::BatchHeader;
 use serde::{Deserialize, Serialize};
 
-/// The offsets that a leader holds.
+/// The log start offset and the log end offset of a partition on its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRange {
     pub partition: i32,

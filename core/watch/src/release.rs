@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The name of the query's route.
 pub const ROUTE: &str = "release";
 
-/// One partition that waited for directories. The response is a list of them.
+/// The result for one partition that was waiting. The response is a list of these.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleasedPartition {
     pub topic: String,

@@ -150,9 +150,9 @@ macro_rules! apis {
     }};
 }
 
-// Columns: key, supported versions, flexible versions, whether brokers serve it, message types. Mark an
-// API `served` in the commit that adds its handler, and regenerate docs/internals/protocol.md. Produce is advertised
-// from 0 although 0-2 are rejected: clients gate compression on it (KAFKA-18659).
+// Columns: key, supported versions, flexible versions, whether brokers serve it, message types. Mark an API
+// `served` when it gets a handler, and regenerate `docs/internals/protocol.md`. Produce is advertised from 0,
+// although 0-2 are rejected, because clients check for it before they compress (KAFKA-18659).
 apis! {
     Produce = 0, 3-13, flexible(9+), served advertised 0, produce::ProduceRequest => ProduceResponse;
     Fetch = 1, 4-18, flexible(12+), served, fetch::FetchRequest => FetchResponse;

@@ -1,5 +1,5 @@
-//! Generates `docs/internals/protocol.md` from the table of APIs. A test checks that the page is current. To update it,
-//! run `cargo run -p minikafka-wire --example protocol > docs/internals/protocol.md`.
+//! Generates `docs/internals/protocol.md` from the table of APIs. A test checks that the page is current. To
+//! update it, run `cargo run -p minikafka-wire --example protocol > docs/internals/protocol.md`.
 
 use std::fmt::{self, Write};
 

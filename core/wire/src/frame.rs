@@ -1,11 +1,11 @@
-//! A frame ready for a socket: the parts of one message in order.
+//! An encoded message that is ready to be written to a socket.
 
 use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_model::ErrorCode;
 
-/// One encoded request or response with its four length bytes, as a list of parts. It is a [`Buf`], so that a
+/// One encoded request or response with its length prefix, as a list of parts. It is a [`Buf`], so that a
 /// vectored write sends header parts and record slices together.
 #[derive(Debug, Clone, Default)]
 pub struct Frame {
@@ -60,7 +60,7 @@ impl Frame {
         ErrorCode::from_code(self.error_code).filter(|code| *code != ErrorCode::None)
     }
 
-    /// Bytes not consumed yet, the four length bytes included.
+    /// The number of bytes not consumed yet, including the four-byte length prefix.
     pub fn len(&self) -> usize {
         self.len
     }

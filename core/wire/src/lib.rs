@@ -8,8 +8,8 @@
 //! when decoding. Unknown tagged fields are skipped.
 //!
 //! Decoded record sets are slices of the frame, and large ones are encoded as separate parts of a [`Frame`],
-//! without copying. Decoding never panics and allocates at most [`MEMORY_PER_BYTE`] times the frame length
-//! (and [`MEMORY_FLOOR`]). No struct is recursive, so the tables bound the nesting depth.
+//! without copying. Decoding never panics and allocates at most [`MEMORY_PER_BYTE`] times the frame length,
+//! plus [`MEMORY_FLOOR`]. No struct is recursive, so the tables bound the nesting depth.
 
 #[macro_use]
 mod macros;

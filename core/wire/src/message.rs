@@ -13,7 +13,7 @@ use crate::{Frame, Problem, Reader, Versions, WireError, Writer};
 /// The count of tagged fields in the headers that this codec writes.
 const NO_TAGGED_FIELDS: u32 = 0;
 
-/// A request whose header is parsed and whose body is not. The broker chooses the handler by it.
+/// A request whose header is parsed and whose body is not. The broker chooses the handler from the header.
 #[derive(Debug, Clone)]
 pub struct RequestFrame {
     /// The API, which is one that brokers serve.
@@ -35,7 +35,7 @@ pub enum RequestRefusal {
     /// The header is malformed. Close the connection.
     #[error("request header: {0}")]
     Malformed(#[from] WireError),
-    /// No such API here: close the connection, as Kafka does.
+    /// The API is not served. Close the connection, as Kafka does.
     #[error("API key {key} version {version} is not served{}", of_client(client_id.as_deref()))]
     UnknownApi {
         /// The API key in the request.
@@ -45,7 +45,7 @@ pub enum RequestRefusal {
         /// The client id, as far as the header could be read.
         client_id: Option<String>,
     },
-    /// The API is served, but not in this version: close the connection, as Kafka does.
+    /// The API is served, but not in this version. Close the connection, as Kafka does.
     #[error("{key} version {version} is not supported, only {supported}{}", of_client(client_id.as_deref()))]
     UnsupportedVersion {
         key: ApiKey,
@@ -114,12 +114,12 @@ impl RequestFrame {
     /// The body is malformed. The caller should close the connection, as Kafka does.
     ///
     /// # Panics
-    /// If `R` is not the request of [`RequestFrame::key`]: a mistake of the caller.
+    /// If `R` is not the request type of [`RequestFrame::key`].
     pub fn decode<R: Request>(&self) -> Result<R, WireError> {
         self.decode_within(usize::MAX)
     }
 
-    /// Like [`RequestFrame::decode`], but the body may take at most `overhead` bytes more than its frame.
+    /// Like [`RequestFrame::decode`], but allocates at most the frame's length plus `overhead` bytes.
     ///
     /// # Errors
     /// The body is malformed or has too many elements.
@@ -152,7 +152,7 @@ impl RequestHeader {
     /// version 1. Where the API or the version is unknown only the first eight bytes are required.
     ///
     /// # Errors
-    /// A header that is cut short or whose lengths are wrong.
+    /// The header is truncated, or has an invalid length field.
     pub fn read(frame: &Bytes) -> Result<RequestHeader, WireError> {
         let mut from = Reader::new(frame, 0, false);
         Self::read_from(&mut from).map_err(|error| error.in_message("request header", 2))
@@ -232,7 +232,7 @@ fn write_body<T: Codec>(api: &Api, version: i16, mut to: Writer, body: &T) -> Re
 /// Fields that the version does not have are silently omitted. The caller must check whether that matters.
 ///
 /// # Errors
-/// A version this codec does not write, or a text or list that does not fit its length field.
+/// The version is not supported, or a string or array does not fit its length field.
 pub fn encode_request<R: Request>(
     correlation_id: i32,
     client_id: Option<&str>,
@@ -255,7 +255,7 @@ pub fn encode_request<R: Request>(
 /// Encodes a broker's response as a frame. Large record sets are not copied.
 ///
 /// # Errors
-/// A version this codec does not write, or a text or list that does not fit its length field.
+/// The version is not supported, or a string or array does not fit its length field.
 pub fn encode_response<R: Response>(
     correlation_id: i32,
     version: i16,
@@ -325,19 +325,18 @@ const UNSUPPORTED_VERSION_BODY: &[u8] = &[0, 35, 0, 0, 0, 0];
 /// Reads the correlation id of a response, by which a client finds the request.
 ///
 /// # Errors
-/// A frame of less than four bytes.
+/// The frame is shorter than four bytes.
 pub fn peek_correlation_id(frame: &Bytes) -> Result<i32, WireError> {
     Reader::new(frame, 0, false).int32().map_err(|error| error.in_message("response header", 0))
 }
 
-/// Whether a response header has tagged fields. That of ApiVersions never does, because the client does not
-/// yet know which versions the broker supports.
+/// Whether a response header has tagged fields. The header of an ApiVersions response never does, because the
+/// client does not yet know which versions the broker supports.
 fn response_header_is_flexible(api: &Api, version: i16) -> bool {
     api.key != ApiKey::ApiVersions && api.is_flexible(version)
 }
 
-/// Decodes and re-encodes a body of any known API, for tests and fuzzers. It must start at the first byte of
-/// `body`.
+/// Decodes and re-encodes a body of any known API, for tests and fuzzers. `body` must not include a header.
 ///
 /// # Errors
 /// The body is malformed.

@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 16 << 20;
 /// What an entry costs beside its records.
 const ENTRY_BYTES: usize = 256;
 
-/// The recent reads of all logs of a broker. Its owner clears it soon after they were made.
+/// The recent reads of all logs of a broker. The broker clears the cache shortly after it was used.
 #[derive(Debug, Default)]
 pub struct TailCache(Mutex<Entries>);
 
@@ -93,8 +93,8 @@ impl TailCache {
 
 impl LogReader {
     /// Returns everything from `from` to `limit.upto` in consecutive parts, and reads only what the cache
-    /// lacks. `None` leaves the read to [`LogReader::read_for_consumer`]: the batches are not recent, exceed
-    /// the limit, or include an empty or damaged one.
+    /// lacks. Returns `None` if the batches are not recent, exceed the limit, or include an empty or damaged
+    /// one. The caller then uses [`LogReader::read_for_consumer`].
     ///
     /// # Errors
     /// As [`LogReader::read`].

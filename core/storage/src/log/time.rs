@@ -28,7 +28,7 @@ pub struct TimeHit {
 }
 
 impl TimeHit {
-    /// Whether this record is at least as good an answer to [`LogReader::max_timestamp`] as the given one.
+    /// Whether this record is at least as good a result for [`LogReader::max_timestamp`] as the given one.
     /// The larger timestamp wins, and among equal ones the lower offset.
     fn is_as_good_as(self, timestamp: WallMs, offset: Offset) -> bool {
         self.timestamp > timestamp || (self.timestamp == timestamp && self.offset <= offset)
@@ -66,7 +66,7 @@ impl LogReader {
                 None => false,
             };
             if is_too_old {
-                // A read-only log is damaged, and may have lost the record between this segment and the next.
+                // A read-only log is damaged, so the wanted record may be in a gap after this segment.
                 if segment.dir.is_read_only() {
                     segment.check_reaches(next)?;
                 }

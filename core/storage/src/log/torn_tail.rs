@@ -22,8 +22,9 @@ const CHUNK_BYTES: usize = 1 << 20;
 const MAGIC_POSITION: usize = 16;
 const MAGIC: u8 = 2;
 
-/// Saves what follows the log end in `segment`, and the `later` segments, as `*.torn` files. Without space
-/// for the copy it is skipped, because a log that does not open cannot be shortened to free the disk.
+/// Saves what follows the log end in `segment`, and the `later` segments, as `*.torn` files. The copy is
+/// skipped if there is no space for it, because a log that does not open cannot be shortened to free the
+/// disk.
 pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>]) -> Result<(), LogError> {
     if torn.bytes > 0 && (torn.batches_follow || has_later_header(torn, segment)?) {
         torn.batches_follow = true;
@@ -74,8 +75,8 @@ pub fn move_torn_files(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), Lo
     disk.sync_dir(to).at(DiskOp::SyncDir, to)
 }
 
-/// Whether the bytes after the bad batch hold a plausible header. A record value may look like one, which
-/// only keeps bytes needlessly.
+/// Whether the bytes after the bad batch hold a plausible header. A record value may look like a header, but
+/// the only harm is that the bytes are saved needlessly.
 fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError> {
     let end = torn.position + torn.bytes;
     for from in (torn.position + 1..end).step_by(CHUNK_BYTES) {
@@ -83,7 +84,7 @@ fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError
         let chunk = segment.log.read_bytes_at(from, CHUNK_BYTES + HEADER_BYTES);
         let chunk = chunk.at(DiskOp::Read, &segment.path)?;
 
-        // Such a header has a later offset, within the range of one segment, and its batch fits in the file.
+        // A plausible header has a later offset within one segment's range, and its batch fits in the file.
         let plausible = |(position, bytes): (u64, &[u8])| {
             bytes[MAGIC_POSITION] == MAGIC
                 && BatchHeader::parse_prefix(bytes).is_ok_and(|header| {

@@ -33,7 +33,7 @@ impl Log {
     ///
     /// 1. A transaction writes `k=new`, its segment is closed and synced, and it commits.
     /// 2. The cleaner removes `k=old`.
-    /// 3. A power loss takes the marker, the transaction is aborted, and `k` has no value.
+    /// 3. The marker is lost in a power loss, the transaction is aborted, and `k` has no value.
     pub fn oldest_unsynced_transaction(&self) -> Option<Offset> {
         // A truncation may have removed a tracked marker, so its offset is capped at the last one of the log.
         let last = Offset(self.end.0 - 1);

@@ -1,7 +1,7 @@
 //! Truncates a log, advances its start offset, or restarts it at a new offset.
 //!
-//! A truncation first prepares the new state, then changes the files, and only then installs that state. A
-//! full disk therefore fails it before any record is removed.
+//! A truncation first prepares the new state, then changes the files, and only then installs that state. On a
+//! full disk it therefore fails before any record is removed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct Truncated {
     pub bytes: u64,
     /// Files of segments that were dropped as a whole.
     pub removal: Removal,
-    /// The epoch history, to be written without the lock, if it changed (Kafka does it in the background).
+    /// The epoch history, if it changed. Write it without the log's lock, as Kafka does in the background.
     pub epochs: Option<EpochCheckpoint>,
 }
 
@@ -46,8 +46,8 @@ pub(super) fn truncation_marker_path(dir: &Path) -> PathBuf {
     dir.join(TRUNCATION_NOTE)
 }
 
-/// The offset in the truncation marker. An unreadable one is ignored, which errs on the safe side: a log
-/// that ends below its recovery point then counts as damaged.
+/// Reads the offset in the truncation marker. A malformed marker is ignored, which errs on the safe side: a
+/// log that ends below its recovery point then counts as damaged.
 pub(super) fn read_truncation_marker(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, LogError> {
     let path = truncation_marker_path(dir);
     let offsets = read_text(disk, &path).and_then(|text| {
@@ -94,9 +94,9 @@ impl Log {
         self.modify(|log| log.truncate_in_segment(to, kept, now))
     }
 
-    /// Drops the epochs that begin at the log end and so have no record. They are left by a leader that wrote
-    /// nothing, or by a first batch that was not appended after all. Changes only memory, and returns whether
-    /// any epoch was dropped.
+    /// Drops the epochs that begin at the log end and so have no record. Such an epoch is left by a leader
+    /// that wrote nothing, or by a failed append of the epoch's first batch. Changes only memory, and returns
+    /// whether any epoch was dropped.
     pub fn drop_empty_epochs(&mut self) -> bool {
         let changed = self.epochs.truncate_end(self.end);
         if changed {

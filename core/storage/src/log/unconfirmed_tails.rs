@@ -75,11 +75,11 @@ impl TailName {
 impl Log {
     /// Finds the unconfirmed tails that lie below the log start or are too old, and renames them for removal.
     ///
-    /// A tail's age counts from its file's modification time, or from `dated_since` if that is later.
-    /// `dated_since` is the time from which cuts have updated the modification time. A segment that an
-    /// earlier cut renamed kept its old one, and would expire too soon.
+    /// A tail's age counts from its file's modification time, or from `dated_since` if that is later. Only
+    /// cuts since `dated_since` are known to have updated the modification time. A segment that an earlier
+    /// cut renamed still has the time of its last append, and would expire too soon.
     ///
-    /// A file that cannot be read or renamed is left for the next call. It is no reason to take the log
+    /// A file that cannot be read or renamed is left for the next call. Such a failure does not take the log
     /// offline.
     pub fn expire_unconfirmed_tails(&mut self, now: WallMs, dated_since: WallMs) -> ExpiredTails {
         let mut expired = ExpiredTails::default();

@@ -225,7 +225,8 @@ impl ProducerStates {
         }
     }
 
-    /// Records that a batch will be appended later, so that the producer's next batches cannot overtake it.
+    /// Records that a batch was not appended and will be retried, so that the producer's next batches cannot
+    /// overtake it.
     ///
     /// Only a producer without an entry needs this, because it may begin at any sequence. If its batch 0 is
     /// refused and the pipelined batch 1 were accepted, the retry of batch 0 would be out of order.

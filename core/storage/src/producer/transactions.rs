@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use minikafka_model::{Offset, ProducerId};
 
-/// The list of ended transactions is shrunk to this multiple of its length.
+/// The capacity of the list of ended transactions is shrunk to this multiple of its length.
 const CAPACITY_FACTOR: usize = 4;
 /// A shorter list counts as having this length when it is shrunk.
 const MIN_SHRINK_LEN: usize = 16;

@@ -39,8 +39,8 @@ impl Priority {
     }
 }
 
-/// Whether compaction cannot do without this file, which holds for its copy and the transaction indexes. The
-/// other indexes and the producer snapshots can be left out, and must not use up the space for the copy.
+/// Whether compaction needs this file: the compacted copy of a segment, or a transaction index. The other
+/// indexes and the producer snapshots can be left out, and must not use up the space for the copy.
 pub(super) fn is_needed_for_compaction(path: &Path) -> bool {
     name(path) == "cleaned.tmp" || name(path).contains(".txn")
 }
@@ -49,8 +49,8 @@ fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-/// Forwards every operation to the underlying disk. Those that take space may use the reserve or are refused,
-/// depending on the file's priority.
+/// Forwards every operation to the underlying disk. When space is short, the file's priority decides whether
+/// an operation uses the reserve or is refused.
 #[derive(Debug)]
 pub(super) struct ReservingDisk(pub(super) Arc<Reserve>);
 

@@ -70,9 +70,9 @@ pub struct Reserve {
     path: PathBuf,
     /// Classifies the directory's files by name.
     priority_of: fn(&Path) -> Priority,
-    /// A partition directory that is being created from the reserve.
+    /// The partition directory that is being created, and may use the reserve for that.
     essential_dir: Mutex<Option<PathBuf>>,
-    /// A partition directory that is being compacted from the reserve.
+    /// The partition directory that is being compacted, and may use the reserve for that.
     compacting_dir: Mutex<Option<PathBuf>>,
     /// The smallest size of the reserve. The other amounts are fractions of it.
     min_bytes: u64,
@@ -143,8 +143,8 @@ impl Reserve {
         Arc::new(ReservingDisk(Arc::clone(self)))
     }
 
-    /// Lets `create` take the directory `dir` and its `partition.metadata` from the reserve. Calls must not
-    /// overlap.
+    /// Lets the directory `dir` and its `partition.metadata` use the reserve while `create` runs. Calls must
+    /// not overlap.
     pub fn create_partition<T>(&self, dir: &Path, create: impl FnOnce() -> T) -> T {
         let set = |dir| *self.essential_dir.lock().unwrap_or_else(PoisonError::into_inner) = dir;
         set(Some(dir.to_owned()));
@@ -154,7 +154,7 @@ impl Reserve {
     }
 
     /// Lets the compacted copies and the transaction indexes in `dir` use the reserve while `compact` runs.
-    /// Some of it is kept for checkpoints. Calls must not overlap.
+    /// Part of the reserve is kept for checkpoints. Calls must not overlap.
     pub fn lend<T>(&self, dir: &Path, compact: impl FnOnce() -> T) -> T {
         let set = |dir| *self.compacting_dir.lock().unwrap_or_else(PoisonError::into_inner) = dir;
         set(Some(dir.to_owned()));
@@ -217,12 +217,12 @@ impl Reserve {
         !self.with_state(|state| state.incomplete)
     }
 
-    /// Brings the file to its size, as far as there is space. Returns whether there was enough.
+    /// Brings the file to its full size, as far as there is space. Returns whether there was enough.
     pub fn restore(&self) -> bool {
         self.with_state(|state| self.refill(state))
     }
 
-    /// Whether this many bytes are free. True on a disk that cannot allocate without writing.
+    /// Whether this many bytes are free. Always true on a disk that cannot allocate without writing.
     pub fn is_free(&self, bytes: u64) -> bool {
         self.with_state(|state| self.probe(state, bytes, Probe::Allocate))
     }
@@ -354,7 +354,7 @@ impl Reserve {
         if admitted { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
-    /// Records the failure of something that an append of `bytes` needs.
+    /// Records that an append of `bytes` has failed, or that a file which appends need could not be opened.
     fn append_failed(&self, error: &io::Error, bytes: u64) {
         if is_out_of_space(error) {
             self.with_state(|state| {

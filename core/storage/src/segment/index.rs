@@ -113,13 +113,13 @@ impl Indexes {
         }
     }
 
-    /// The greatest entry not above the offset.
+    /// The last entry of the offset index that is at or below `relative`.
     pub(crate) fn before(&self, relative: u32) -> Option<OffsetEntry> {
         let count = self.offsets.partition_point(|entry| entry.relative <= relative);
         self.offsets[..count].last().copied()
     }
 
-    /// The greatest entry not above the timestamp.
+    /// The last entry of the time index that is at or below `timestamp`.
     pub(crate) fn before_time(&self, timestamp: WallMs) -> Option<TimeEntry> {
         let count = self.times.partition_point(|entry| entry.time() <= timestamp);
         self.times[..count].last().copied()

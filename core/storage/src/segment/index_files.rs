@@ -34,9 +34,9 @@ impl Segment {
         *self.lock_indexes() = Some(indexes);
     }
 
-    /// Marks the segment as retired, which means no longer part of the log, or takes that back. A retired
-    /// segment leaves its index files alone, because their names may belong to its replacement. Taking both
-    /// locks waits for any thread that is writing those files.
+    /// Sets whether the segment is *retired*, which means no longer part of the log. A retired segment leaves
+    /// its index files alone, because their names may belong to its replacement. Taking both locks waits for
+    /// any thread that is writing those files.
     pub(crate) fn set_retired(&self, retired: bool) {
         let _locks = (self.lock_indexes(), self.aborted());
         self.retired.store(retired, Ordering::Release);
@@ -46,7 +46,7 @@ impl Segment {
         self.retired.load(Ordering::Acquire)
     }
 
-    /// Reports a segment file that was unlinked from outside. Its open descriptor hides that from reads.
+    /// Fails if another program has unlinked the segment's file. Reads would not notice, because it is open.
     pub(crate) fn check_linked(&self) -> Result<(), LogError> {
         let _indexes = self.indexes.read().unwrap_or_else(PoisonError::into_inner);
         if self.retired.load(Ordering::Acquire)

@@ -87,7 +87,7 @@ impl Segment {
     /// The position and header of the first batch whose last offset is not below `offset`.
     pub(crate) fn locate(&self, offset: Offset) -> Result<Option<(u64, BatchHeader)>, LogError> {
         match self.lookup(|indexes| self.locate_with(indexes, offset)) {
-            // Without a descriptor for the index files, a walk from the start is slow but serves the read.
+            // No descriptor is left for the index files. A walk from the start is slow, but needs none.
             Err(error) if error.is_resource_exhaustion() => self.locate_with(&Indexes::default(), offset),
             outcome => outcome,
         }
@@ -146,7 +146,7 @@ impl Segment {
         self.check_gap(Place { position: self.size(), offset: end }, next)
     }
 
-    /// The largest timestamp. It is unknown in a damaged segment.
+    /// Returns the segment's largest timestamp, or an error if damage makes it unknown.
     ///
     /// Retention and searches by time call this for many segments, so it frees the indexes again if it had to
     /// load them.

@@ -48,7 +48,7 @@ use walk::{BatchScan, HeaderWalk, Place};
 /// The leader epoch that is stored in a batch which has none.
 const NO_LEADER_EPOCH: i32 = -1;
 
-/// Whether the producer snapshot at a segment's base was synced ahead of the recovery point.
+/// Whether the producer snapshot at a segment's base was synced before the recovery point passed that base.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum SnapshotState {
     #[default]
@@ -244,7 +244,7 @@ impl Segment {
         self.unreadable(Place::of(position, header), "a batch overlaps the next segment")
     }
 
-    /// Reports the offsets from `place` up to `next` as lost, unless Kafka's cleaner may have removed them.
+    /// Fails if offsets are missing between `place` and `next`, unless Kafka's cleaner may have removed them.
     pub(crate) fn check_gap(&self, place: Place, next: Offset) -> Result<(), LogError> {
         if next <= place.offset.max(self.dir.contiguous_from()) {
             return Ok(());

@@ -23,7 +23,7 @@ const INDEX_BACKLOG: usize = 512;
 /// Blocks are allocated ahead by this fraction of the segment's size, which bounds the space that an idle
 /// log can waste.
 const AHEAD_DIVISOR: u64 = 8;
-/// The bounds of that distance. Below the lower one, nothing is allocated.
+/// The bounds of the amount that is allocated ahead. Below the lower bound, nothing is allocated.
 const AHEAD_BYTES: Range<u64> = 512 << 10..4 << 20;
 /// This much of a segment's end is not allocated ahead. A full segment is short by less than one batch, so
 /// its roll then has no blocks to free. With the mount option `discard`, freeing them would hold the log's
@@ -35,7 +35,7 @@ const PREPARED_LOG: &str = "prepared.log";
 #[derive(Debug)]
 pub struct PreparedSegment(());
 
-/// Creates the file of the next segment. To be run without the log's lock.
+/// Creates the file of the next segment. Run it without the log's lock.
 #[derive(Debug)]
 pub struct SegmentPreparation {
     disk: Arc<dyn Disk>,
@@ -83,7 +83,7 @@ pub(crate) fn create_log_file(
     if config.preallocate
         && best_effort(file.allocate(u64::from(config.segment_bytes)).at(DiskOp::Write, path))?.is_none()
     {
-        // A partial reservation would hold all the space that is left.
+        // Free what was allocated, because a partial allocation would hold all the space that is left.
         best_effort(file.set_len(0).at(DiskOp::SetLen, path))?;
     }
     Ok(file)

@@ -26,7 +26,7 @@ pub(crate) struct TransactionIndex {
     pub(crate) entries: Vec<AbortedTransaction>,
     /// Whether either file may exist.
     pub(crate) has_files: bool,
-    /// The number of entries in the file, and their checksum. `None` if it must be written from the start.
+    /// The number of entries in `N.txnindex`, and their checksum. `None` if the file must be written again.
     written: Option<(usize, u32)>,
     /// Whether the durable files may differ from the entries.
     unsynced: bool,

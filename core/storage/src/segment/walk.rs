@@ -17,7 +17,7 @@ const SCAN_WINDOW: usize = 256 << 10;
 /// The first byte of a batch that its CRC covers.
 const CRC_FROM: usize = 21;
 
-/// The place of a walk: where the next batch begins, and the least offset it may have.
+/// A place in a segment: the byte position of a batch, and the lowest offset at which the batch may begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) position: u64,
@@ -34,8 +34,8 @@ impl Place {
 /// anywhere.
 pub(crate) const NEVER: Offset = Offset(i64::MAX);
 
-/// Validates a batch header against its place in the segment, which starts at offset `base` and has `left`
-/// bytes from there on. The batch may follow a gap only if it starts at or below `gaps_until`.
+/// Validates the header of the batch at `place`. The segment starts at offset `base`, and has `left` bytes
+/// from `place` on. The batch may follow a gap only if it starts at or below `gaps_until`.
 fn validate(
     header: &BatchHeader,
     base: Offset,

@@ -1,10 +1,9 @@
 //! An in-memory disk for tests and the simulator. It tracks synced data and simulates crashes and I/O errors.
 //!
-//! - A crash of the process keeps what was written; open files are dead afterwards.
+//! - A crash of the process keeps what was written. The files that were open cannot be used afterwards.
 //! - A power loss keeps what was synced, and [`Unsynced`] says how much of the rest. Names are durable only
 //!   after `sync_dir`.
-//! - A sync that fails drops the dirty pages: a later sync reports success and the bytes are gone all the
-//!   same.
+//! - A failed sync drops the dirty pages. A later sync reports success, but does not make them durable.
 
 mod fault;
 mod tree;
@@ -175,7 +174,7 @@ impl SimDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The process dies: written data stays, open files are dead, faults are cleared.
+    /// Simulates a process crash. Written data stays, open files become unusable and faults are cleared.
     pub fn process_crash(&self) {
         let state = &mut *self.state();
         state.incarnation += 1;
@@ -218,8 +217,8 @@ impl SimDisk {
         state.tree.power_loss(|pending| count_surviving(random.as_mut(), pending));
     }
 
-    /// Lets the `nth` of the coming operations (1 is the next) fail; with [`SimFault::Crash`] all later ones
-    /// too.
+    /// Makes the `nth` operation from now fail, where 1 is the next. With [`SimFault::Crash`], all later ones
+    /// fail too.
     pub fn fail_op(&self, nth: u64, fault: SimFault) {
         self.state().faults.fail_op(nth, fault);
     }
@@ -229,7 +228,7 @@ impl SimDisk {
         self.state().faults.fail_next(op, fault);
     }
 
-    /// Clears all injected faults.
+    /// Cancels the scheduled faults and ends a crash. A shortage from `set_exhausted` stays.
     pub fn clear_faults(&self) {
         self.state().faults.clear();
     }
@@ -244,7 +243,7 @@ impl SimDisk {
         self.state().used()
     }
 
-    /// Bytes that the files may take; `None` is no limit.
+    /// Limits the bytes that the files may take. `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
     }
@@ -261,7 +260,7 @@ impl SimDisk {
         self.state().last_batch_only = true;
     }
 
-    /// Makes every read return fewer bytes than requested.
+    /// Makes every read return at most half of the requested bytes, rounded up.
     pub fn set_short_reads(&self, short: bool) {
         self.state().short_reads = short;
     }
@@ -555,7 +554,7 @@ impl File for SimFile {
                 Ok(())
             }
             Err(error) => {
-                // A dead process asked for no sync: its pages stay dirty.
+                // A failed sync drops the dirty pages. A crash does not, because the sync never ran.
                 if !state.faults.has_crashed() {
                     state.inodes[self.id].pending.clear();
                 }

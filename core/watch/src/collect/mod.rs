@@ -42,8 +42,7 @@ pub trait NodeClient: Sync {
         None
     }
 
-    /// Waits a moment, and returns how many milliseconds it waited. A client without a clock returns `None`
-    /// at once.
+    /// Waits briefly, and returns the time taken in ms. A client without a clock returns `None` at once.
     fn pause(&self) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async { None })
     }

@@ -1,8 +1,8 @@
 //! Adds the *survey* to the evidence for `explain`: which nodes are down, unreachable or not ready.
 //!
 //! This file also *examines* a few partitions, which means querying all nodes about a partition and
-//! predicting what a write to it would do. From both, `minikafka_explain` recognises incidents such as a
-//! broker outage.
+//! predicting what a write to it would do. From the survey and these predictions, `minikafka_explain`
+//! recognises incidents such as a broker outage.
 //!
 //! A node is *late* if it did not respond in time but may be running. Nothing is concluded that depends on
 //! such a node.

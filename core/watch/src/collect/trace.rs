@@ -9,7 +9,7 @@ use minikafka_model::TraceId;
 use super::{NodeClient, TracedSpan};
 
 /// Collects a trace: first the brokers' steps, then the controllers' changes to the partitions involved. An
-/// unreachable node contributes no steps, and those of the others show the gap.
+/// unreachable node contributes no steps, which leaves a visible gap between those of the other nodes.
 pub fn trace(client: &dyn NodeClient, id: TraceId) -> BoxFuture<'_, Trace> {
     Box::pin(async move {
         let (brokers, controllers): (Vec<Node>, Vec<Node>) =

@@ -25,8 +25,8 @@ pub use verdict::{Risk, RiskKind, StopAnnouncement, StopError, StopQuery, StopVe
 
 /// Lists the risks of stopping the node that `query` names. What cannot be determined counts as a risk.
 ///
-/// `reports` are the responses to `PartitionQuery::all_replicas`. Read `metadata` after them, because it must be at
-/// least as new as the active controller's.
+/// `reports` are the responses to `PartitionQuery::all_replicas`. Read `metadata` after them, because it must
+/// be at least as new as the active controller's.
 pub fn safe_to_stop(
     query: StopQuery,
     reports: &[NodeReport],

@@ -1,8 +1,8 @@
 //! Decides which nodes can be relied on to keep the cluster working while another node stops. The reason why
 //! a node cannot is called a *doubt*.
 //!
-//! The metadata is not enough: a killed broker stays in the ISRs until its session expires. So a node counts only
-//! if it has just responded, and the active controller hears from it too.
+//! The metadata is not enough: a killed broker stays in the ISRs until its session expires. So a node counts
+//! only if it has just responded, and is also in contact with the active controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 
