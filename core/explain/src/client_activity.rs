@@ -10,7 +10,7 @@ use crate::explanation::Explanation;
 use crate::query::PartitionQuery;
 use crate::stalled_writes::{self, Stall, StalledWrites};
 
-/// The most partitions that one list diagnoses. Each costs a query of every node.
+/// The most partitions that are diagnosed for one client list. Each diagnosis queries every node.
 const MAX_DIAGNOSES: usize = 12;
 /// A client that started at least this many producers, with few writes each, probably starts one per record.
 const MANY_PRODUCERS: u64 = 20;
@@ -67,9 +67,9 @@ pub struct ClientActivity {
     pub produce_requests: u64,
     /// The number of InitProducerId requests.
     pub producers_started: u64,
-    /// The batches that failed with an error that clients do not retry, or with an injected one.
+    /// The batches that failed with a non-retriable error, or with an injected error.
     pub rejected_writes: u64,
-    /// The commits without a generation, as those of a consumer that uses `assign()`.
+    /// The commits without a generation, such as those of a consumer that uses `assign()`.
     #[serde(default)]
     pub commits_without_member: u64,
     /// The responses with an error, by the first error in each.
@@ -141,7 +141,7 @@ impl ClientList {
         queries
     }
 
-    /// Gives stalled writes their reasons, and removes those whose cause has ended.
+    /// Adds the diagnosed reason to each stalled write, and removes the stalls whose cause has ended.
     pub fn explain_stalls(&mut self, diagnoses: &[(PartitionQuery, Explanation)]) {
         for client in &mut self.clients {
             stalled_writes::explain(&mut client.activity.stalled_writes, diagnoses);
@@ -149,16 +149,16 @@ impl ClientList {
     }
 }
 
-/// One client, over all brokers.
+/// One client, with its activity merged over all brokers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ListedClient {
-    /// Who it is.
+    /// The client's id, host, principal and software.
     #[serde(flatten)]
     pub identity: ClientIdentity,
-    /// What it does.
+    /// The client's activity on all brokers.
     #[serde(flatten)]
     pub activity: ClientActivity,
-    /// What may go wrong.
+    /// The risks that follow from that activity.
     pub warnings: Vec<ClientWarning>,
 }
 
@@ -171,7 +171,7 @@ pub struct ClientWarning {
     pub text: String,
 }
 
-/// Merges the brokers' reports into one entry per client. Those of `brokers` that have no report are listed
+/// Merges the brokers' reports into one entry per client. A broker in `brokers` that has no report is listed
 /// as silent.
 pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<BrokerClients>) -> ClientList {
     let silent_brokers: Vec<_> = brokers.filter(|id| reports.iter().all(|it| it.broker != *id)).collect();
@@ -188,9 +188,9 @@ pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<Broke
             .add(activity);
     }
     for activity in merged.values_mut() {
-        // A missing leader is inferred from Metadata requests, which consumers send too. So for a client that
-        // reads, it counts only in a topic that the client is known to write to. Any other client may be a
-        // producer whose writes only the lost leader has seen.
+        // A `NoLeader` stall is inferred from Metadata requests, which consumers send too. So a client that
+        // reads keeps this stall only for topics that it is known to write to. Any other client keeps it for
+        // all topics, because it may be a producer whose writes only the lost leader has seen.
         let reads = !activity.consumes_from.is_empty() || !activity.groups.is_empty();
         activity.stalled_writes.retain(|it| {
             !matches!(it.stall, Stall::NoLeader { .. }) || !reads || activity.produces_to.contains(&it.topic)
@@ -242,7 +242,7 @@ impl ClientActivity {
             }
         }
 
-        // The counts of one quota add up, and the more recent report gives the other fields.
+        // For the same quota, add up the counts and take the other fields from the more recent report.
         for throttling in other.throttled {
             match self.throttled.iter_mut().find(|it| it.quota == throttling.quota) {
                 Some(known) if known.ms_ago <= throttling.ms_ago => known.count += throttling.count,
@@ -288,7 +288,7 @@ impl ClientActivity {
             warn("read_uncommitted", &text);
         }
 
-        // A commit from outside the group gets the same error as one from a removed member.
+        // Subtract the commits of non-members, which get the same error as those of a removed member.
         let outside_commits = self.rejected_commits_without_member();
         let membership_errors = self.errors.iter().filter(|it| REMOVED.contains(&&*it.error));
         let removals = membership_errors.map(|it| it.count).sum::<u64>() - outside_commits;

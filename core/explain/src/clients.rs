@@ -8,8 +8,8 @@ const CONFLUENT: &str = "confluent-kafka";
 const KAFKA_PYTHON: &str = "kafka-python";
 const JAVA: &str = "Java";
 
-/// Returns each client's error message for a topic or partition that does not exist. Clients take a missing
-/// topic or partition for one that is being created, and wait for its metadata.
+/// Returns each client's error message for a topic or partition that does not exist. Clients assume that it
+/// is still being created, and wait for its metadata.
 pub(crate) fn print_missing(topic: &str, partition: i32) -> Vec<(&'static str, String)> {
     let java = format!("TimeoutException: Topic {topic} not present in metadata after 60000 ms.");
     let python = "KafkaTimeoutError: Failed to update metadata after 60.0 secs.";

@@ -28,7 +28,7 @@ use crate::view::{ClusterView, names};
 
 /// A write timeout up to this long is too short to outlast even the routine fencing of a failed broker.
 const MIN_FAILOVER_MS: u64 = 1000;
-/// A measured speed varies, so a write is promised only if its timeout leaves this much to spare.
+/// A measured speed varies, so a write is predicted to succeed only if its timeout leaves this much to spare.
 const MARGIN_PERCENT: u64 = 20;
 /// `minikafka.replica.straggler.ms` never shrinks the ISR below this size, whatever `min.insync.replicas` is.
 const MIN_ISR_WITHOUT_STRAGGLERS: usize = 2;
@@ -37,7 +37,7 @@ const MIN_ISR_WITHOUT_STRAGGLERS: usize = 2;
 const ISR_CHANGE_MS: u64 = 100;
 /// The default of `broker.heartbeat.interval.ms`.
 const HEARTBEAT_MS: u64 = 2000;
-/// Any busy cluster delays a write by less than this now and then.
+/// A delay below this is *brief*. It happens now and then in any busy cluster.
 pub(crate) const BRIEF_DELAY_MS: u64 = 1000;
 
 /// Describes the slow replicas of a partition, if they only delay a write with `acks=all` briefly.
@@ -55,7 +55,7 @@ pub(crate) fn is_brief(cause: Cause, ms: u64) -> bool {
         && matches!(cause, Cause::FollowerSlow | Cause::FollowerDiskSlow | Cause::LeaderDiskSlow)
 }
 
-/// Describes each replica, and several silent members together.
+/// Returns a sentence for each lagging replica. Two or more silent ISR members share one sentence.
 fn describe_lagging(lagging: &[LaggingReplica]) -> Vec<String> {
     let (silent, others): (Vec<_>, Vec<_>) =
         lagging.iter().partition(|it| it.is_member && it.cause == Cause::FollowerSilent);
@@ -69,7 +69,7 @@ fn describe_lagging(lagging: &[LaggingReplica]) -> Vec<String> {
 
 impl ClusterView<'_> {
     /// The size of the ISR once the replicas in `leaving` are gone. If too few members would stay, the leader
-    /// readmits the stragglers that it holds out, so those that keep up are counted too.
+    /// readmits the stragglers that it holds out, so the stragglers that keep up are counted too.
     fn isr_size_without(&self, leader: &ReplicaDiagnostics, leaving: &[&LaggingReplica]) -> usize {
         // The leader may not know yet that a reassignment has just completed.
         let is_assigned = |id: &&BrokerId| self.partition.is_none_or(|it| it.replicas.contains(id));
@@ -162,8 +162,8 @@ impl ClusterView<'_> {
         Some(Verdict::accepted(cause, Some(wait_ms), text))
     }
 
-    /// Returns a cautious prediction if the reports were derived from what a Kafka client sees, and allow no
-    /// exact one. Returns `None` if the exact prediction can be used.
+    /// Returns a cautious prediction if the reports were derived from what a Kafka client sees, and are too
+    /// incomplete for an exact prediction. Returns `None` if the exact prediction can be used.
     ///
     /// The protocol does not show since when a running follower has lagged, or whether it will fetch again.
     /// So a client can predict only the fencing of a dead broker, and only to within one heartbeat interval.
@@ -311,7 +311,7 @@ impl ClusterView<'_> {
         Some(Verdict { forecast: Some(Forecast::Commits(wait_ms)), ..Verdict::times_out(cause, text) })
     }
 
-    /// Returns why these members stay in the ISR, if they do.
+    /// Returns why these members cannot be removed from the ISR, or `None` if they can.
     fn isr_frozen(&self, members: &[&LaggingReplica]) -> Option<(Cause, String)> {
         if !self.has_quorum() {
             return Some((Cause::IsrFrozen, self.no_quorum_clause()));

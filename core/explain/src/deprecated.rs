@@ -1,4 +1,4 @@
-//! The names of earlier releases.
+//! Deprecated aliases for the public names of earlier releases.
 //!
 //! Enums, traits, tuple structs and functions are re-exported, because an alias could not replace them in
 //! every use.

@@ -1,4 +1,5 @@
-//! Runs the checks of the produce path in order. The first one that finds a problem gives the verdict.
+//! Predicts the outcome of a write by running the checks of the produce path in order. The first check that
+//! finds a problem gives the result, which is called the *verdict*.
 
 use minikafka_model::acl::quoted;
 use minikafka_model::{BrokerId, ErrorCode};
@@ -283,8 +284,8 @@ impl ClusterView<'_> {
         Some(Verdict::unanswered(Cause::LeaderSilent, Outcome::Unsent, text))
     }
 
-    /// The verdict for a running leader that no node can reach. Clients may still reach it, so the write can
-    /// be judged only by the metadata.
+    /// Returns the verdict for a running leader that no node can reach. Clients may still reach the leader,
+    /// but it has sent no report, so the write is judged from the metadata alone.
     fn unreachable_leader_verdict(&self, text: &str) -> Verdict {
         let in_sync = self.partition.map_or(0, |partition| partition.isr.len());
         let needed = self.min_isr();

@@ -10,7 +10,7 @@ pub struct DiskEvidence {
     /// The partitions whose background sync is queued or running.
     #[serde(default)]
     pub syncs: WaitingWork,
-    /// The groups of deleted files whose delete delay has passed.
+    /// The groups of deleted files whose delete delay has passed, and that still have to be removed.
     #[serde(default)]
     pub removals: WaitingWork,
     /// The stray directories, or `None` until the broker has looked for them.

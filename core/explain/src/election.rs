@@ -10,7 +10,7 @@ use minikafka_model::BrokerId;
 use crate::report::PartitionDiagnostics;
 use crate::view::ClusterView;
 
-/// A partition that needs a leader. The brokers that it has lost have already left `isr`.
+/// A partition that needs a leader. The caller has already removed the lost brokers from `isr`.
 #[derive(Debug, Clone, Copy)]
 pub struct Election<'a, Id> {
     pub replicas: &'a [Id],
@@ -25,7 +25,7 @@ impl<Id: Copy + PartialEq> Election<'_, Id> {
     /// Returns the next leader, or `None` if the partition stays without one.
     ///
     /// `is_active` holds for a broker that is neither fenced nor shutting down, and `can_append` for one that
-    /// has disk space and file descriptors. Among equals, the order of the assignment decides.
+    /// has disk space and file descriptors. Among equally good candidates, the first in `replicas` wins.
     pub fn winner(&self, is_active: impl Fn(Id) -> bool, can_append: impl Fn(Id) -> bool) -> Option<Id> {
         let active = || self.replicas.iter().copied().filter(|id| is_active(*id));
         // The replicas that hold every committed record.
@@ -77,7 +77,7 @@ impl ClusterView<'_> {
     }
 
     /// Whether `unclean.leader.election.enable` is on for the partition. The nodes' configuration files may
-    /// set different defaults, and only that of the active controller counts.
+    /// set different defaults, and only the active controller's default counts.
     pub(crate) fn is_unclean_allowed(&self, partition: &PartitionDiagnostics) -> bool {
         let controller = self.active_controller().or(self.controllers.first().copied());
         controller.and_then(|it| it.partition.as_ref()).unwrap_or(partition).unclean_allowed

@@ -4,8 +4,8 @@
 //! `explain` command, which samples any Kafka cluster through the standard protocol. It fills in the
 //! [`Evidence`], and records a [`Gap`] for whatever it could not get.
 //!
-//! The types follow what the Kafka protocol offers, such as Metadata, ListOffsets and DescribeGroups, and not
-//! the nodes that report it. Times are ages or durations in milliseconds.
+//! The types are modelled on Kafka's responses, such as Metadata, ListOffsets and DescribeGroups, so that
+//! both collectors can fill them in. Times are ages or durations in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,13 +84,13 @@ pub struct Evidence {
     pub gaps: Vec<Gap>,
 }
 
-/// The period in which a collector has sampled the cluster itself. Nothing earlier is known, so a condition
-/// that has lasted for minutes is seen to last only as long as the watch.
+/// The period in which a collector has sampled the cluster as a client. Nothing earlier is known, so even a
+/// condition that has lasted for minutes appears to be no older than the watch.
 #[derive(Debug, Clone, Default)]
 pub struct Watch {
     /// The length of the watch.
     pub ms: u64,
-    /// For how much of that time each group has been in its present rebalance.
+    /// How long each group's current rebalance has lasted within the watch.
     pub rebalancing_ms: BTreeMap<String, u64>,
     /// The age of the next record at some committed offsets, by its timestamp.
     pub record_ages: BTreeMap<LogPosition, u64>,
@@ -164,7 +164,8 @@ pub struct AdvertisedAddress {
     pub listener: Option<String>,
     pub host: String,
     pub port: u16,
-    /// Why a client here could not use it, if it was tried and the broker is known to run.
+    /// Why a client on the collector's machine could not use the address. Set only if a connection was tried,
+    /// and the broker is not known to be down.
     pub failure: Option<AddressFailure>,
 }
 
@@ -211,7 +212,7 @@ pub enum ClientRefusal {
     ConnectionLimit,
     /// A join that is invalid for any group.
     Join,
-    /// A request that is too large, malformed or of an unsupported version, or a kind of a later release.
+    /// A request that is too large, malformed or of an unsupported version. Also any unknown kind.
     #[serde(other)]
     Request,
 }
@@ -233,7 +234,7 @@ pub struct ClientEvidence {
     pub missing_topics: Vec<MissingTopic>,
 }
 
-/// A topic whose metadata a client has requested in vain.
+/// A topic that does not exist, and whose metadata a client has requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingTopic {
     pub topic: String,
@@ -270,13 +271,13 @@ pub enum EvidenceKind {
     Groups,
     /// Reassignments.
     Moves,
-    /// The ISR changes before the question.
+    /// The ISR changes that happened before the query.
     IsrHistory,
-    /// The rebalances, refusals and expiries before the question.
+    /// The rebalances, refusals and expiries that happened before the query.
     GroupHistory,
     /// The segments of the logs, and how far they are compacted.
     Segments,
-    /// A kind of a later release.
+    /// A kind that a later release has added.
     #[serde(other)]
     Other,
 }

@@ -1,4 +1,4 @@
-//! The result of a diagnosis.
+//! The result of a diagnosis: the cause, the predicted outcome of a write, and the text for the user.
 
 use minikafka_model::ErrorCode;
 use serde::Serialize;
@@ -104,16 +104,16 @@ pub enum Cause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Outcome {
-    /// It is acknowledged.
+    /// The write is acknowledged.
     Accepted {
-        /// The estimated delay, or `None` if there is none.
+        /// The estimated delay, or `None` if nothing delays the write.
         after_ms: Option<u64>,
     },
-    /// It is refused at once; nothing is written.
+    /// The write is refused at once; nothing is written.
     Refused,
-    /// It is appended but fails with `REQUEST_TIMED_OUT`. It may still be committed later.
+    /// The write is appended but fails with `REQUEST_TIMED_OUT`. It may still be committed later.
     TimesOut,
-    /// It is never sent: the client waits for a leader until its delivery timeout.
+    /// The write is never sent: the client waits for a leader until its delivery timeout.
     Unsent,
     /// The broker closes the connection without a response.
     ConnectionClosed,
@@ -198,14 +198,14 @@ pub struct Explanation {
 }
 
 impl Diagnosis {
-    /// Says that there is no diagnosis, and why.
+    /// Creates a `NotChecked` diagnosis. `text` says why nothing could be diagnosed.
     pub fn not_checked(text: String) -> Diagnosis {
         Diagnosis { cause: Cause::NotChecked, text, details: Vec::new(), facts: Vec::new() }
     }
 }
 
 impl Explanation {
-    /// Withdraws the prediction, and keeps what was seen.
+    /// Replaces the prediction with `NotChecked` and `text`. Keeps the details, the commands and the sources.
     #[must_use]
     pub fn not_checked(self, text: String) -> Explanation {
         let (cause, outcome) = (Cause::NotChecked, Outcome::Unknown);
@@ -224,19 +224,19 @@ pub(crate) struct Verdict {
     pub(crate) forecast: Option<Forecast>,
 }
 
-/// How a write that times out goes on, if no fault changes.
+/// What happens later to a write that times out, if the faults stay as they are.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Forecast {
-    /// It commits after this many milliseconds.
+    /// The write commits after this many milliseconds.
     Commits(u64),
     /// After this many milliseconds the ISR is too small, and later writes are refused.
     IsrTooSmall(u64),
-    /// It never commits, and a follower keeps leaving and joining the ISR.
+    /// The write never commits, and a follower keeps leaving and joining the ISR.
     Stalls,
 }
 
 impl Verdict {
-    /// A write that gets no error code from a broker.
+    /// Creates the verdict for a write that gets no error code from a broker.
     pub(crate) fn unanswered(cause: Cause, outcome: Outcome, text: String) -> Verdict {
         Verdict { cause, outcome, code: None, text, forecast: None }
     }

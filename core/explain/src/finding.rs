@@ -1,4 +1,5 @@
-//! The result of the rules. Commands and the web UI render it, and draw no conclusions of their own.
+//! The findings that the rules in `rules/` produce. Commands and the web UI render them, and draw no
+//! conclusions of their own. The fixed texts of each finding code come from the *catalog* (`catalog.rs`).
 
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -81,7 +82,7 @@ pub struct NotChecked {
     pub inherent: bool,
 }
 
-/// A fact that is no finding, but may bear on a complaint.
+/// A fact that is not a finding, but may be relevant to the symptom that the user describes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Remark {
@@ -147,7 +148,7 @@ impl Findings {
     }
 }
 
-/// A finding as a rule states it. The catalog has the rest.
+/// A finding as a rule produces it, before `into_finding` adds the catalog's texts.
 #[derive(Debug, Clone)]
 pub(crate) struct Observation {
     pub(crate) code: Code,
@@ -225,13 +226,13 @@ impl Observation {
         Observation { command: Some(command), ..self }
     }
 
-    /// Sets whether a note is routine, and so shown only on request. Otherwise `opening.rs` decides that by
-    /// the code. A problem is never routine.
+    /// Sets whether a note is routine, and so shown only on request. Without this call, `opening.rs` decides
+    /// from the finding's code. A problem is never routine.
     pub(crate) fn routine_if(self, is_routine: bool) -> Observation {
         Observation { routine: Some(is_routine && self.severity == Severity::Note), ..self }
     }
 
-    /// Adds the catalog's texts.
+    /// Converts the observation to a finding by adding the catalog's texts for its code.
     pub(crate) fn into_finding(self, product: Product) -> Finding {
         let entry = self.code.entry();
         let (fix, chinese_fix) = self.code.fix_on(product).unwrap_or((entry.fix, entry.chinese_fix));

@@ -25,8 +25,8 @@ use crate::view::{ClusterView, some_names};
 /// The number of members that the details describe.
 const MAX_MEMBERS: usize = 20;
 
-/// What a rebalance may wait for, with its cause and the English and Chinese words that follow "is waiting
-/// for". The kinds are in the order of a rebalance, so the first that applies is the one to report.
+/// Each thing that a rebalance may wait for, with its cause and its English and Chinese wording. The entries
+/// are in the order of a rebalance's phases, so the first that applies is reported.
 const WAITS: [(WaitKind, Cause, &str, &str); 7] = [
     (
         WaitKind::Join,

@@ -47,7 +47,7 @@ fn describe_unready(nodes: &[(i32, String)]) -> String {
     }
 }
 
-/// What decides whether a cluster is healthy.
+/// The input of the cluster's health check.
 #[derive(Debug)]
 pub struct ClusterHealth<'a> {
     /// The id of a node that is down, starting or fenced, with the reason.
@@ -123,7 +123,7 @@ impl<'a> ClusterHealth<'a> {
     }
 }
 
-/// What decides whether a partition is healthy.
+/// The input of a partition's health check.
 #[derive(Debug)]
 pub struct PartitionHealth<'a> {
     pub topic: &'a str,

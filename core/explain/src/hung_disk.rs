@@ -19,7 +19,7 @@ impl ClusterView<'_> {
         Some(on_broker(id, Cause::DiskHung, format!("Broker {id} has a hung disk: {reason}.")))
     }
 
-    /// Detects a leader whose replica is stopped by a hung disk, and says whether another can take over.
+    /// Detects a leader that a hung disk has stopped, and says whether another replica can take over.
     pub(crate) fn leader_hung(&self) -> Option<Verdict> {
         let partition = self.partition?;
         let leader = partition.leader?;
@@ -34,8 +34,8 @@ impl ClusterView<'_> {
             format!("No other leader can be elected: {}.", self.no_quorum_clause())
         };
 
-        // An offline leader was replaced, and then elected again before its disk returned. It refuses writes
-        // at once.
+        // The replica is offline if the broker lost the leadership, and was elected again while its disk
+        // still hangs. It then refuses writes at once.
         if self.replica_of(leader).is_some_and(|replica| replica.role == Role::Offline) {
             return Some(Verdict::refused(
                 Cause::DiskHung,

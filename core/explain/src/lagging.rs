@@ -23,7 +23,7 @@ const STOPPED_MS: u64 = 1000;
 /// another replica has to complete a probe write and report that too. This takes six heartbeats at most, at
 /// the default interval.
 const HUNG_REMOVAL_MS: u64 = 12_000;
-/// Two nodes are taken to report the same request if its ages differ by less than this.
+/// Leader and follower are taken to report the same request if their ages for it differ by less than this.
 const SAME_REQUEST_MS: u64 = 300;
 
 /// A replica that writes wait for, and that does not acknowledge in time.
@@ -183,8 +183,8 @@ impl ClusterView<'_> {
         is_fetching && !is_stalled
     }
 
-    /// Like [`Self::lagging_replica`], from what a client sees. That is no fetch stream, but only whether the
-    /// follower is down or has lacked a record for a while.
+    /// Like [`Self::lagging_replica`], from what a client sees. A client sees no fetch stream. It sees only
+    /// whether the follower is down, or has lacked a record for a while.
     fn lagging_by_offsets(
         &self,
         leader: &ReplicaDiagnostics,

@@ -86,7 +86,7 @@ pub struct IsrDepartures {
     pub last_ms_ago: u64,
 }
 
-/// The segments of a log that has records. Ages go by the records' timestamps, so they can be negative.
+/// The segments of a log that has records. Ages come from the records' timestamps, so they can be negative.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Segments {
@@ -111,7 +111,7 @@ pub struct Segments {
     pub tombstones_left_ms: Option<i64>,
 }
 
-/// The settings that decide when a topic's records go.
+/// The settings that decide when a topic's records are deleted.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CleanupSettings {

@@ -59,8 +59,8 @@ struct LagSample {
 }
 
 impl Wait {
-    /// Continues, restarts or ends the wait of the records between `watermark` and `end`. Under steady writes
-    /// some record always waits, so the time starts again once the watermark has passed the earlier `end`.
+    /// Updates the wait of the records between `watermark` and `end`. Returns `None` if there are none. Under
+    /// steady writes some record always waits, so it restarts once the watermark reaches the old `end`.
     fn update(wait: Option<Wait>, now: Mono, watermark: i64, end: i64) -> Option<Wait> {
         if watermark >= end {
             return None;

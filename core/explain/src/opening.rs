@@ -26,7 +26,7 @@ pub(crate) fn explains(cause: Code, effect: Code) -> bool {
     CAUSES.contains(&(cause, effect))
 }
 
-/// Whether a note with this code is routine. This applies only if its rule has not decided that.
+/// Whether a note with this code is routine by default. A rule can override this with `routine_if`.
 fn is_routine(code: Code, subject: &Subject) -> bool {
     match code {
         Code::RetentionWaits
@@ -47,7 +47,7 @@ fn is_routine(code: Code, subject: &Subject) -> bool {
 }
 
 impl Finding {
-    /// The finding's code, or `None` if it is one of a later release.
+    /// The finding's code, or `None` if a later release has added that code.
     pub(crate) fn known_code(&self) -> Option<Code> {
         Code::named(&self.code)
     }
@@ -64,7 +64,7 @@ impl Finding {
         matches!(self.known_code(), Some(Code::WritesRefused | Code::WritesTimedOut | Code::CommitsFailed))
     }
 
-    /// Whether it is about a refused client, which may have wanted another topic.
+    /// Whether this finding is about a refused client, which may have wanted another topic.
     fn may_concern_other_topic(&self) -> bool {
         use Code::{AccessDenied, ConnectionLimit, HandshakeFailed};
         self.topic.is_none()
@@ -72,7 +72,7 @@ impl Finding {
     }
 
     /// Whether an answer that opens with this finding also accounts for `other`: both belong to one incident,
-    /// or this one causes the other.
+    /// or this finding causes `other`.
     pub fn covers(&self, other: &Finding) -> bool {
         match self.incident {
             Some(_) => self.incident == other.incident,
@@ -96,8 +96,8 @@ impl Findings {
         let mut order = Vec::from_iter(
             (0..self.findings.len()).filter(|index| self.findings[*index].routine != Some(true)),
         );
-        // The findings of all incidents stay together, ordered by incident, at the place of the first of
-        // them.
+        // The findings of all incidents stay together, ordered by incident, at the position of the first such
+        // finding.
         let first_of_incidents = order.iter().copied().find(|index| self.findings[*index].incident.is_some());
         order.sort_by_key(|index| {
             let finding = &self.findings[*index];

@@ -1,5 +1,5 @@
-//! The writes and offset commits that have failed for want of replicas. The fault may be over when somebody
-//! asks, so the leader remembers the ISR as it was at the failure.
+//! The writes and offset commits that have failed because too few replicas were in sync. The fault may be
+//! over when somebody asks, so the leader remembers the ISR as it was at the failure.
 
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};

@@ -13,8 +13,8 @@ use crate::report::{AwaitedDirectories, Node, NodeReport};
 use crate::time::Elapsed;
 use crate::view::{ClusterView, names, some_names};
 
-/// Lists the problems of refused nodes, addresses, the quorum, the partition's replicas and the other nodes,
-/// in order.
+/// Lists the problems in this order: refused nodes, addresses, the quorum, the partition's replicas, and the
+/// other nodes.
 pub fn problems(query: &PartitionQuery, reports: &[NodeReport]) -> Vec<Problem> {
     ClusterView::of(query, reports).problems()
 }
@@ -29,8 +29,7 @@ pub fn node_problems(reports: &[NodeReport]) -> Vec<Problem> {
     problems
 }
 
-/// Lists the internal topics that have just failed to be created, without which groups or transactions cannot
-/// work.
+/// Lists the internal topics whose creation has just failed. Groups or transactions cannot work without them.
 pub fn internal_topic_problems(reports: &[NodeReport]) -> Vec<Problem> {
     ClusterView::of(&PartitionQuery::without_partition(), reports).internal_topic_problems()
 }
@@ -114,8 +113,8 @@ fn absent_broker_problem(view: &ClusterView<'_>) -> Option<Problem> {
     Some(Problem { cause: Cause::ReplicaOffline, node: None, text })
 }
 
-/// One problem for the partitions whose replicas are all on new directories, and one for the partitions in
-/// which only some are.
+/// Reports the partitions that wait because brokers have started on new data directories. One problem lists
+/// the partitions in which every replica is on a new directory, and another lists the remaining ones.
 fn new_directory_problems(view: &ClusterView<'_>) -> Vec<Problem> {
     let describe = |is_every_replica: bool| {
         let is_wanted =
@@ -123,7 +122,7 @@ fn new_directory_problems(view: &ClusterView<'_>) -> Vec<Problem> {
         let (partitions, waiting) = waiting_partitions(view, is_wanted)?;
         let brokers = Vec::from_iter(BTreeSet::from_iter(waiting.iter().flat_map(|wait| &wait.brokers)));
 
-        // With `--all`, an unclean election would also cut partitions whose leader is merely down.
+        // With `--all`, an unclean election would also truncate partitions whose leader is merely down.
         let election =
             if is_every_replica { "--all --type empty" } else { "TOPIC -p PARTITION --type unclean" };
         let text = if let [broker] = brokers[..] {
@@ -171,7 +170,7 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
     }
     problems.extend(view.internal_topic_problems());
 
-    // The first problem gives the cause, and a silent controller matters least.
+    // The first problem gives the cause, so sort silent controllers last: they matter least.
     problems.sort_by_key(|problem| problem.cause == Cause::ControllerSilent);
     let (cause, text) = match problems.first() {
         Some(first) => {
@@ -195,7 +194,7 @@ impl ClusterView<'_> {
         problems.extend(self.address_problems());
         problems.extend(self.quorum_problem().into_iter().chain(self.replica_problems()));
         for problem in self.reports.iter().flat_map(|report| self.node_problems(report)) {
-            // A node's problem is left out if one that is listed already repeats or explains it.
+            // Skip a node's problem if an already listed problem repeats or explains it.
             let makes_redundant = |known: &Problem| {
                 let is_about_address = matches!(
                     known.cause,
@@ -226,7 +225,7 @@ impl ClusterView<'_> {
         Some(Problem { cause: Cause::NoQuorum, node: None, text })
     }
 
-    /// Controllers that respond, but do not take part in the active one's quorum.
+    /// Reports the controllers that respond, but do not take part in the active controller's quorum.
     fn voter_problems(&self) -> Vec<Problem> {
         let Some(active) = self.active_controller() else { return Vec::new() };
         let mut problems = Vec::new();

@@ -16,7 +16,7 @@ pub enum Query {
     Group(String),
     /// The nodes and the controller quorum.
     Cluster,
-    /// Like `Cluster`, but without findings, which cost a look at every partition and group.
+    /// Like `Cluster`, but without the findings, which require a look at every partition and group.
     Health,
 }
 
@@ -33,7 +33,7 @@ impl Query {
                 ("cluster", Query::Health)
             }
             None if params.contains_key("cluster") => ("cluster", Query::Cluster),
-            // A producer's sequence belongs to one partition.
+            // `producer_id` also selects a single partition, because sequence numbers are per partition.
             None if params.contains_key("partition") || params.contains_key("producer_id") => {
                 return PartitionQuery::from_words(params).map(Query::Write);
             }
@@ -90,7 +90,7 @@ const ALL_REPLICAS_INDEX: i32 = -1;
 const HEALTH_INDEX: i32 = -2;
 
 impl PartitionQuery {
-    /// A write with acks=all and the clients' usual deadline.
+    /// Creates a query for a write with `acks=all` and the clients' usual timeout.
     pub fn new(topic: &str, partition: i32) -> PartitionQuery {
         PartitionQuery {
             topic: topic.to_owned(),
@@ -102,7 +102,7 @@ impl PartitionQuery {
         }
     }
 
-    /// Asks for the nodes' own state only: no topic has an empty name.
+    /// Asks only for the nodes' own state. The topic name is empty, so it matches no topic.
     pub fn without_partition() -> PartitionQuery {
         PartitionQuery::new("", 0)
     }

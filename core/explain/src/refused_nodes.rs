@@ -6,9 +6,9 @@ use crate::report::{RefusalReason, RefusedNode};
 use crate::view::ClusterView;
 
 impl ClusterView<'_> {
-    /// Lists the duplicate nodes and a second cluster. Neither is healthy: a duplicate waits to take over,
-    /// and a second cluster may take writes. Every controller reports every node of a second cluster, so only
-    /// the first of those is listed.
+    /// Lists the duplicate nodes and a second cluster. Both are problems: a duplicate waits to take over, and
+    /// a second cluster may accept writes. Every controller reports every node of a second cluster, so only
+    /// the first such report is listed.
     pub(crate) fn refusal_problems(&self) -> Vec<Problem> {
         let problem = |cause, node: &RefusedNode| Problem { cause, node: None, text: node.text.clone() };
         let clusters =
@@ -25,12 +25,13 @@ impl ClusterView<'_> {
         problems
     }
 
-    /// Warns of a forgotten node of a discarded cluster. Such a node does no harm, so it is not a problem.
+    /// Warns of a node left over from a discarded cluster. Such a node does no harm, so it is not a problem.
     pub(crate) fn refusal_warning(&self) -> Option<String> {
         self.refused(RefusalReason::OtherFounding).next().map(|node| format!("Warning: {}", node.text))
     }
 
-    /// Detects that the brokers refuse all clients, because an older cluster claims their sole voter.
+    /// Detects that the brokers refuse all clients, because an older cluster with the same id lists their
+    /// only controller as one of its own voters.
     pub(crate) fn clients_refused(&self) -> Option<Verdict> {
         let text = self.refused(RefusalReason::OlderCluster).next()?.text.clone();
         Some(Verdict::unanswered(Cause::SecondCluster, Outcome::ConnectionClosed, text))

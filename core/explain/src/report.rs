@@ -105,7 +105,7 @@ pub struct BrokerDiagnostics {
     pub replica: Option<ReplicaDiagnostics>,
     /// The size limits for a write.
     pub limits: Limits,
-    /// Recent write failures on the partition, newest last.
+    /// Events for the answer's details: repairs, lost records, recent failed writes and injected faults.
     pub recent: Vec<Recent>,
     /// Why it cannot append, if it lacks disk space or file descriptors.
     #[serde(default)]
@@ -119,10 +119,11 @@ pub struct BrokerDiagnostics {
     /// The producers and consumers of the topic that a quota throttles.
     #[serde(default)]
     pub throttled_clients: Vec<ThrottledClient>,
-    /// The topic that a write would create, if it is missing.
+    /// The defaults with which a write would create the topic, if it is missing.
     #[serde(default)]
     pub auto_creation: Option<AutoCreation>,
-    /// Some partitions of the topic whose local replica is offline or waits for a follower.
+    /// Some partitions of the topic whose local replica is offline, has a blocked repair or a slow disk, or
+    /// waits for a follower.
     #[serde(default)]
     pub troubled_partitions: Vec<i32>,
     /// In a query of the cluster: the partitions that it leads with too small an ISR, as `topic-partition`.
@@ -135,7 +136,7 @@ pub struct BrokerDiagnostics {
     /// Set while a disk operation hangs.
     #[serde(default)]
     pub hung_disk: Option<HungDisk>,
-    /// Why it has just failed to create the queried topic or an internal one, by name.
+    /// By topic name: why the broker has just failed to create the queried topic or an internal topic.
     #[serde(default)]
     pub refused_topics: BTreeMap<String, String>,
     /// The state that decides whether it could take over from another broker. Its maps are complete only in
@@ -163,10 +164,10 @@ impl BrokerDiagnostics {
     }
 }
 
-/// What the metadata does not show about a broker's ability to take over from another.
+/// What decides, beyond the metadata, whether a broker can take over from another broker.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ServiceDiagnostics {
-    /// This process is not registered yet, although an earlier one may still be.
+    /// Whether this process has yet to register. An earlier process of the broker may still be registered.
     pub registering: bool,
     pub stopping: bool,
     /// The ids of the brokers whose replica is failing, keyed by `topic:index`. A broker lists itself if its
@@ -193,11 +194,11 @@ pub struct ServiceDiagnostics {
 /// Why a partition waits although it has a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedDirectories {
-    /// The brokers that have started without its log.
+    /// The brokers that have started without the partition's log.
     pub brokers: Vec<i32>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
-    /// The brokers that are not there to report their logs. Absent up to 0.6.0.
+    /// The brokers that are absent, and so cannot report their logs. Not sent by versions up to 0.6.0.
     #[serde(default)]
     pub absent: Vec<i32>,
 }
@@ -253,11 +254,11 @@ impl fmt::Display for Recent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// It leads.
+    /// The replica is the leader.
     Leader,
-    /// It follows, or waits for a leader.
+    /// The replica follows, or waits for a leader.
     Follower,
-    /// Its log is not usable.
+    /// The replica's log is not usable.
     Offline,
 }
 
@@ -286,7 +287,7 @@ pub struct ReplicaDiagnostics {
     /// On a leader: the time until it next checks for lagging followers.
     #[serde(default)]
     pub isr_check_in_ms: Option<u64>,
-    /// On a leader: why it would refuse this producer's next batch, with the error's number.
+    /// On a leader: the error code and the reason with which it would refuse the producer's next batch.
     pub producer_refused: Option<(i16, String)>,
     /// On a follower: the state of its fetcher. On a leader whose disk is slow, only `append_ms` is set.
     pub fetching: Option<Fetching>,
@@ -362,7 +363,7 @@ pub struct StreamPace {
     pub awaits_request: bool,
     /// The mean duration of the last fetches in microseconds, without the wait for records.
     pub mean_fetch_us: u64,
-    /// How many responses the other partitions fill before one has its next turn.
+    /// How many responses the other partitions fill before this partition is served again.
     pub queued_responses: u64,
     /// The follower's limit on the bytes of one partition in a response.
     pub max_bytes: u64,
@@ -389,13 +390,13 @@ pub struct Fetching {
     pub asked_ms_ago: Option<u64>,
     /// Time since the first unanswered request, if there is one.
     pub unheard_ms: Option<u64>,
-    /// How long its last append took, or has taken so far.
+    /// The duration of the last append if it is recent, or of the running append if that is longer.
     pub append_ms: u64,
     /// Whether fetching is paused.
     pub stopped: bool,
     /// The last connection error. Cleared by the next response.
     pub trouble: Option<String>,
-    /// Whether the awaited response is evidently on its way over a slow link. Absent from 0.4.0.
+    /// Whether the awaited response is evidently on its way over a slow link. Absent before 0.5.0.
     #[serde(default)]
     pub response_under_way: bool,
 }
@@ -418,7 +419,7 @@ pub struct ControllerDiagnostics {
     /// What it lacks, if its disk is full or a write waits for file descriptors.
     #[serde(default)]
     pub shortage: Option<String>,
-    /// Absent from 0.2.0, where every controller is a voter.
+    /// Not sent by version 0.2.0, in which every controller is a voter.
     #[serde(default)]
     pub quorum: Option<QuorumDiagnostics>,
     /// The nodes that it keeps refusing.
@@ -431,12 +432,12 @@ pub struct ControllerDiagnostics {
     /// none, and do not send this field.
     #[serde(default)]
     pub stop_leases: Option<Vec<StopLease>>,
-    /// The brokers that have a metadata stream from it open. Absent up to 0.6.0.
+    /// The brokers that have an open metadata stream from this controller. Absent up to 0.6.0.
     #[serde(default)]
     pub metadata_followers: Vec<BrokerId>,
 }
 
-/// A node that keeps trying to join.
+/// A node that a controller refuses, and that keeps trying to join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedNode {
     pub reason: RefusalReason,
@@ -463,14 +464,14 @@ pub struct WaitingDuplicate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RefusalReason {
-    /// Another process has its id.
+    /// Another process has the refused node's id.
     Duplicate,
     /// The refused node leads an older founding, which lists this controller as a voter. This controller is
     /// the sole voter of a newer founding, whose brokers refuse clients for as long as the conflict lasts.
     OlderCluster,
-    /// It belongs to another founding, which can acknowledge writes.
+    /// The refused node belongs to another founding, which can acknowledge writes.
     LiveCluster,
-    /// It belongs to another founding, and serves nobody.
+    /// The refused node belongs to another founding, and serves nobody.
     #[serde(other)]
     OtherFounding,
 }

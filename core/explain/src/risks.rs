@@ -25,7 +25,7 @@ pub fn setting_risk(key: &str, value: &str, replicas: Option<usize>) -> Option<S
     }
 }
 
-/// Warns about an even number of controllers, which tolerates no more failures than one fewer.
+/// Warns about an even number of controllers, which tolerates no more failures than the odd number below it.
 pub fn quorum_risk(voters: usize) -> Option<String> {
     (voters > 0 && voters.is_multiple_of(2)).then(|| {
         format!(

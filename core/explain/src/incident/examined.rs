@@ -22,7 +22,7 @@ use crate::view::{ClusterView, names};
 use crate::worst_partition::{representatives, severity_of};
 
 pub(super) const TRANSACTION_TOPIC: &str = "__transaction_state";
-/// A wait that ends this close to the timeout may end on either side of it.
+/// If the predicted wait exceeds the timeout by no more than this, the write may still succeed.
 const CLOSE_CALL_MS: u64 = 2000;
 
 /// The predicted outcome of a write to one partition, with the faults of its replicas.
@@ -44,7 +44,7 @@ pub struct ExaminedPartition {
     pub(crate) problems: Vec<Problem>,
     /// The followers that respond, but cannot fetch from the leader.
     pub(super) cut_followers: Vec<BrokerId>,
-    /// The followers outside the ISR that only need time.
+    /// The followers outside the ISR that are catching up, without a throttle or a fault.
     catching_up: Vec<BrokerId>,
 }
 
@@ -55,15 +55,15 @@ pub fn examine(query: &PartitionQuery, reports: &[NodeReport]) -> Option<Examine
 
 /// Picks a few partitions that represent all others in the evidence.
 ///
-/// The topics of producers, the offsets topic and the transaction topic are sampled separately. From each
-/// kind it takes partitions that cover the leaders and their links to followers, and the first partition that
-/// shows each kind of trouble, such as a small ISR or a reassignment.
+/// The topics of producers, the offsets topic and the transaction topic are sampled separately. From each of
+/// the three, this takes partitions that cover the leaders and their links to followers, and the first
+/// partition that shows each type of trouble, such as a small ISR or a reassignment.
 pub fn partitions_to_examine(evidence: &Evidence) -> Vec<PartitionQuery> {
     let mut chosen = Vec::new();
     for writer in Writer::ALL {
         let mut all = Vec::from_iter(evidence.partitions().filter(|it| Writer::of(it.topic) == Some(writer)));
 
-        // Among partitions with the same ISR, the one with the highest minimum fails first.
+        // Among partitions with the same ISR, the one with the highest `min.insync.replicas` fails first.
         all.sort_by_key(|it| Reverse(it.state.log.as_ref().map(|log| (log.min_isr, log.unreplicated_ms))));
         let placements = all.iter().map(|it| (it.state.leader, &it.state.replicas[..], &it.state.isr[..]));
         let mut indexes = BTreeSet::from_iter(representatives(placements));

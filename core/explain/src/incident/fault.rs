@@ -65,7 +65,7 @@ fn silent_nodes(evidence: &Evidence) -> Option<Fault> {
     Some(Fault { code, nodes, kind: Kind::Silent, breaks_quorum })
 }
 
-/// One fault for all links that are cut between running nodes.
+/// Returns a single fault for all links that are cut between running nodes.
 fn cut_links(evidence: &Evidence) -> Option<Fault> {
     let mut links = BTreeSet::new();
     for partition in &evidence.examined {
@@ -101,8 +101,8 @@ fn cut_links(evidence: &Evidence) -> Option<Fault> {
 
 /// Turns the problems in the nodes' reports into faults, one for each code.
 ///
-/// Of each node, it keeps the worst problem and those that are unrelated to it. The node's other problems
-/// follow from these, as a lag follows from a full disk.
+/// For each node, only the worst problem and the problems unrelated to it are kept. The node's other problems
+/// are consequences of these, as a lag is a consequence of a full disk.
 fn reported_problems(evidence: &Evidence) -> Vec<Fault> {
     let unready = evidence.survey.unready.iter();
     let unready =
@@ -184,7 +184,7 @@ impl Fault {
         }
     }
 
-    /// Whether it is a fault of the partition's leader alone, and the reason why a write fails there.
+    /// Whether this fault involves only the partition's leader, and is why writes to the partition fail.
     pub(super) fn stops_leader_of(&self, partition: &ExaminedPartition) -> bool {
         let is_leader = partition.state.leader.is_some_and(|id| self.brokers() == [id]);
         is_leader && partition.fails() && partition.has_cause(self.code)

@@ -97,7 +97,7 @@ pub(crate) fn describe_incidents(evidence: &Evidence, observations: &mut [Observ
         }
     }
 
-    // Each step removes its own faults from the front, which leaves those of the incidents that follow.
+    // `describe` drains each incident's faults from the front, which leaves those of the later incidents.
     let mut later_faults = Vec::from_iter(incidents.iter().flatten().copied());
     let describe = |(index, faults): (usize, &Vec<&Fault>)| {
         later_faults.drain(..faults.len());
@@ -108,9 +108,9 @@ pub(crate) fn describe_incidents(evidence: &Evidence, observations: &mut [Observ
     incidents.iter().enumerate().map(describe).collect()
 }
 
-/// Divides the faults into incidents. The first has all faults that hit the worst partition, the second the
-/// remaining faults that hit the next worst, and so on. A fault that hits no partition is an incident of its
-/// own.
+/// Divides the faults into incidents. The first incident has all faults that affect the worst partition, the
+/// second has the remaining faults that affect the next worst, and so on. A fault that affects no partition
+/// is an incident of its own.
 fn group_into_incidents<'a>(evidence: &Evidence, faults: &'a [Fault]) -> Vec<Vec<&'a Fault>> {
     let mut incidents = Vec::new();
     let mut ungrouped = Vec::from_iter(faults);
@@ -171,7 +171,7 @@ fn is_effect_of(evidence: &Evidence, fault: &Fault, observation: &Observation) -
 }
 
 /// Whether the fault keeps the group from committing: writes fail in its partition of the offsets topic, or
-/// in an examined one with the same leader and ISR.
+/// in an examined partition with the same leader and ISR.
 fn stops_commits(evidence: &Evidence, fault: &Fault, group: &str) -> bool {
     let is_stopped = |it: &ExaminedPartition| it.is_of_groups() && it.fails() && fault.affects(it);
     if matches!(evidence.subject, Subject::Group(_)) {

@@ -76,7 +76,7 @@ pub(super) fn describe(
 
     let is_missing_topic =
         |code: &Code| matches!(code, Code::OffsetsTopicMissing | Code::TransactionTopicMissing);
-    // Starting the brokers may not be enough: an internal topic may need more than the cluster has.
+    // Starting the brokers may not be enough: an internal topic may need more brokers than the cluster has.
     for code in findings.iter().map(|finding| finding.code).filter(is_missing_topic) {
         incident.fix += &format!(" {}", code.entry().fix);
     }
@@ -96,10 +96,10 @@ pub(super) fn describe(
 
 /// Picks the partitions for which the incident says what happens to writes.
 ///
-/// It takes the worst affected partition of each [`Writer`]: producers, groups and transactions. For a writer
-/// that the user has not asked about, it does so only if its writes suffer. If the first incident does not
-/// affect the writer that was asked about, it takes a healthy partition, so that the answer can say that
-/// writes succeed.
+/// The result has the worst affected partition of each [`Writer`]: producers, groups and transactions. A
+/// writer that the user has not asked about is included only if its writes suffer. If the first incident does
+/// not affect the writer that was asked about, a healthy partition is included instead, so that the answer
+/// can say that writes succeed.
 fn worst_partitions<'a>(
     evidence: &'a Evidence,
     faults: &[&Fault],
@@ -334,7 +334,7 @@ fn describe_reported(evidence: &Evidence, fault: &Fault, problems: &[Problem]) -
     FaultText { cause, fix: fix.to_owned(), command: None }
 }
 
-/// Says what now happens to writes to the partition, and for how many others the same holds.
+/// Says what now happens to writes to the partition, and for how many other partitions the same holds.
 fn describe_effect(
     evidence: &Evidence,
     partition: &ExaminedPartition,

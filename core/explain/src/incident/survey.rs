@@ -1,4 +1,5 @@
-//! The state of all nodes, as the collecting node has found it with the help of the others.
+//! Summarizes which nodes are silent, unreachable or not ready. The *collecting node* (or *collector*) is the
+//! node that has queried all others. Its own connection attempts are combined with their reports.
 
 use std::collections::BTreeMap;
 

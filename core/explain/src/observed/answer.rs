@@ -44,7 +44,7 @@ enum Answer {
     State(Response<Diagnosis>),
 }
 
-/// Returns what a node would respond to `/v1/explain`.
+/// Returns the response that a minikafka node would give to `/v1/explain`.
 pub fn answer(query: &Query, cluster: &ObservedCluster) -> impl Serialize + use<> {
     let assessment = Assessment::of(cluster);
     let evidence = assessment.evidence();
@@ -70,8 +70,8 @@ fn transactional_ids(TransactionalIds { ids, have_written }: &TransactionalIds) 
     (!ids.is_empty()).then(|| Remark::new(Remark::TRANSACTIONAL_IDS, text))
 }
 
-/// Marks a write to the partition `name` as not checked, because of the unknown fact that `doubt` names. If
-/// the checks found a fault, its cause and its text are kept.
+/// Marks a write to the partition `name` as not checked. `doubt` names the fact that is unknown. If the
+/// checks found a fault, its cause and its text are kept.
 fn withdraw_prediction(explanation: Explanation, name: &str, doubt: &str) -> Explanation {
     let cause = explanation.cause;
     if cause == Cause::Nothing {
@@ -240,8 +240,8 @@ impl Assessment<'_> {
         explanation
     }
 
-    /// Explains a write to a partition that is not in the sampled metadata. The checks take such a partition
-    /// not to exist, so their verdict is kept only if that is known. Otherwise the text says what is unknown.
+    /// Explains a write to a partition that is not in the sampled metadata. The checks assume that it does
+    /// not exist. Their verdict is kept only if that is certain, and otherwise the text says what is unknown.
     fn explain_missing(&self, query: &PartitionQuery, view: &ClusterView<'_>) -> Explanation {
         let topic = &query.topic;
         if self.cluster.topic_errors.get(topic) == Some(&ErrorCode::InvalidTopicException) {

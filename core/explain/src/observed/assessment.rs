@@ -1,7 +1,8 @@
 //! Decides which brokers run, and whether another sample could change the answer.
 //!
-//! A broker that this machine cannot reach is not necessarily down. It counts as down once the cluster misses
-//! it too, and as running if it has fetched from a controller or a leader since the first failed attempt.
+//! *This machine* is the one on which `explain` runs. A broker that it cannot reach is not necessarily down.
+//! The broker counts as down once the cluster has lost contact with it too. It counts as running if it has
+//! fetched from a controller or a leader since the first failed attempt.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,19 +25,19 @@ const SETTLED_SILENCE_MS: u64 = 8000;
 /// What this machine can tell about whether a broker runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BrokerState {
-    /// It answers requests from this machine.
+    /// The broker responds to requests from this machine.
     Responding,
-    /// It runs, but takes no requests from this machine.
+    /// The broker runs, but takes no requests from this machine.
     Running,
-    /// It is in the ISR of a partition with a leader, but is not listed on this client's listener.
+    /// The broker is in the ISR of a partition with a leader, but is not listed on this client's listener.
     WithoutListener,
-    /// It does not respond, and a controller or a leader misses it too.
+    /// The broker does not respond, and a controller or a leader has lost contact with it too.
     Missed,
-    /// Neither it nor any controller responds, while other brokers do.
+    /// Neither the broker nor any controller responds, while other brokers do.
     PresumedDown,
-    /// It has replicas, but is not listed.
+    /// The broker has replicas, but the Metadata response does not list it.
     Fenced,
-    /// It does not respond, and nothing else is known.
+    /// The broker does not respond, and nothing else is known.
     Unknown,
 }
 
@@ -86,8 +87,8 @@ impl<'a> Assessment<'a> {
         self.brokers.keys().copied().filter(|id| self.state(*id) == state).collect()
     }
 
-    /// Whether a failure of the broker explains its unknown state better than a wrong address does. That is
-    /// so if its address has worked before, or if the controllers are silent too while other brokers respond.
+    /// Whether a broker in the `Unknown` state has more likely failed than advertised a wrong address. True
+    /// if its address has worked before, or if the controllers are silent too while other brokers respond.
     pub(super) fn may_have_just_failed(&self, id: BrokerId) -> bool {
         let has_responded = self.cluster.brokers.get(&id).is_some_and(|broker| broker.has_responded);
         let others_respond = self.cluster.brokers.values().any(ObservedBroker::responds);
@@ -201,7 +202,7 @@ impl<'a> Assessment<'a> {
     }
 }
 
-/// Whether a partition has stable records after a group's committed offset, or any if there is no commit.
+/// Whether a partition has stable records after `committed`, or after its log start if there is no commit.
 fn has_unread_records(partition: &ObservedPartition, committed: Option<i64>) -> bool {
     let position = committed.or(partition.latest.log_start);
     partition.offsets().is_some_and(|offsets| Some(offsets.last_stable) > position)
@@ -234,7 +235,7 @@ fn listed_state(
         return BrokerState::Running;
     }
 
-    // A broker that is merely late may be starved of CPU, so it gets some time. A failed connection does not.
+    // A late broker may be starved of CPU, so it gets a grace period. A failed connection counts at once.
     let is_overdue =
         *reason != NoConnection::Late || ms_between(*failing_since, cluster.now) > MAX_OVERDUE_MS;
     let holds_up_writes =
@@ -276,7 +277,7 @@ pub enum OpenQuestion {
 }
 
 impl OpenQuestion {
-    /// Whether the answer changes only the findings, and not the outcome of a write.
+    /// Whether settling this question can change only the findings, and not the predicted outcome of a write.
     pub fn is_trend(self) -> bool {
         matches!(self, OpenQuestion::Followers | OpenQuestion::Transactions | OpenQuestion::Groups)
     }

@@ -1,4 +1,4 @@
-//! What this machine has seen of one broker.
+//! What `explain` has seen of one broker from the machine on which it runs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use crate::evidence::AddressFailure;
 /// Why a broker takes no requests from this machine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoConnection {
-    /// It has not answered yet. A paused process and a starved one look the same.
+    /// The broker has not responded yet. A paused process and one that is starved of CPU look the same.
     #[error("no answer in time")]
     Late,
     #[error(transparent)]

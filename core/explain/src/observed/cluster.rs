@@ -60,7 +60,7 @@ pub struct ObservedCluster {
     pub is_interrupted: bool,
     /// Whether the coordinator has refused to describe the group in question.
     pub is_group_denied: bool,
-    /// If they were looked up: the ids that have written to the subject, or else those of the cluster.
+    /// The transactional ids, if they were looked up.
     pub transactional_ids: Option<TransactionalIds>,
     /// The ACLs that the user lacks, each with the names of the resources concerned.
     pub denials: BTreeMap<Denial, BTreeSet<String>>,
@@ -76,14 +76,14 @@ pub struct TransactionalIds {
 /// Why a group could not be described.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum GroupLookup {
-    /// No broker that responds coordinates it.
+    /// No broker that responds coordinates the group.
     #[default]
     NoCoordinator,
-    /// This coordinator does not know it.
+    /// This coordinator does not know the group.
     NotFound(BrokerId),
     /// This coordinator is still loading.
     Loading(BrokerId),
-    /// It could not be described, for this reason.
+    /// The request to describe the group has failed, for this reason.
     Failed(String),
 }
 
@@ -253,8 +253,8 @@ impl ObservedCluster {
         }
     }
 
-    /// Whether the leader caps `min.insync.replicas` at the replication factor. An unknown leader is assumed
-    /// to.
+    /// Whether the leader caps `min.insync.replicas` at the replication factor. Returns true if the leader is
+    /// unknown.
     fn limits_min_isr(&self, partition: &ObservedPartition) -> bool {
         partition.metadata.leader.and_then(|id| self.brokers.get(&id)).is_none_or(|it| it.limits_min_isr)
     }

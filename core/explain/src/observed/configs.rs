@@ -1,5 +1,5 @@
-//! The settings that the rules need, as DescribeConfigs gives them. No other key is requested, so no secret
-//! is.
+//! The topic and broker settings that the rules need, as DescribeConfigs returns them. Only the keys listed
+//! here are requested, so no secret is ever read.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -72,7 +72,7 @@ impl Configs {
     }
 
     /// Reads the retention and compaction settings of a topic. `broker` has the settings of its leader.
-    /// Returns `None` if a required one is unknown.
+    /// Returns `None` if a required setting is unknown.
     pub(super) fn cleanup(&self, broker: &Configs) -> Option<CleanupSettings> {
         self.get::<String>("cleanup.policy")?;
         let compaction = if self.has_item("cleanup.policy", "compact") {

@@ -38,7 +38,7 @@ pub struct MemberSample {
     /// The subscribed topics. `None` for a pattern that the broker resolves, and during a classic rebalance.
     pub subscribed: Option<BTreeSet<String>>,
     pub assigned: BTreeSet<(String, i32)>,
-    /// Whether it is still in an earlier epoch, which it leaves by giving up partitions (KIP-848).
+    /// Whether the member is still in an earlier epoch, because it has yet to revoke partitions (KIP-848).
     pub is_revoking: bool,
 }
 
@@ -46,13 +46,13 @@ pub struct MemberSample {
 #[derive(Debug)]
 pub struct ObservedGroup {
     pub latest: GroupSample,
-    /// Whether its coordinator has answered the last sample.
+    /// Whether the coordinator described the group in the last sample.
     pub is_current: bool,
-    /// Every partition that it has owned or committed, with the advances of its offset.
+    /// Every partition that the group has owned or committed, with the advances of its offset.
     partitions: BTreeMap<(String, i32), Option<Advances>>,
     /// The membership changes that were inferred from the samples, oldest first.
     changes: Vec<Rebalance>,
-    /// The first sample with the present members and assignment.
+    /// The time of the last sample with a rebalance or a change of the members, or else of the first sample.
     settled_at: Mono,
     rebalancing_since: Option<Mono>,
 }
@@ -187,13 +187,13 @@ impl ObservedGroup {
         }
     }
 
-    /// The topics that it reads, or has read.
+    /// The topics that the group reads, or has read.
     pub fn topics(&self) -> BTreeSet<&String> {
         let subscribed = self.latest.members.values().flat_map(|member| member.subscribed.iter().flatten());
         self.partitions.keys().map(|(topic, _)| topic).chain(subscribed).collect()
     }
 
-    /// Each of its partitions with the committed offset.
+    /// Each of the group's partitions, with its committed offset.
     pub(super) fn positions(&self) -> impl Iterator<Item = (&(String, i32), Option<i64>)> {
         self.partitions.keys().map(|partition| (partition, self.latest.offsets.get(partition).copied()))
     }

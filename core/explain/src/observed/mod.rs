@@ -1,9 +1,10 @@
 //! Explains a cluster from what any Kafka client can see of it.
 //!
-//! Apache Kafka has neither the reports of a minikafka node nor its history. So a collector samples the
-//! cluster through the standard protocol, and records each sample in an [`ObservedCluster`], until no
-//! [`OpenQuestion`] is left or its time is up. [`answer`] then turns that into the reports and the evidence
-//! that the nodes would have given, as far as they are known, and runs the same checks and rules on them.
+//! Apache Kafka does not report the state and the history that a minikafka node does. So a *collector* (the
+//! `explain` command) samples the cluster through the standard protocol. It records each sample in an
+//! [`ObservedCluster`], until no [`OpenQuestion`] is left or its time is up. [`answer`] then converts the
+//! samples to the reports and the evidence that minikafka nodes would have given, as far as they are known,
+//! and runs the same checks and rules on them.
 
 mod answer;
 mod assessment;

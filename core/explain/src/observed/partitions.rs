@@ -35,7 +35,7 @@ impl ObservedTopic {
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionMetadata {
     pub leader: Option<BrokerId>,
-    /// Whether it has a leader that is not named, because that broker lacks this client's listener.
+    /// Whether the response omits the leader, because that broker lacks this client's listener.
     pub lacks_listener: bool,
     pub leader_epoch: i32,
     pub replicas: Vec<BrokerId>,
@@ -134,8 +134,8 @@ impl ObservedPartition {
         self.history.record_followers(now, offsets.log_end, &outside_isr);
     }
 
-    /// The leader's offsets, or `None` unless it has answered the last sample. They were read at different
-    /// moments, so each is raised to keep them in order.
+    /// The leader's offsets, or `None` if the last sample lacks them. They were read at different moments, so
+    /// they are raised as needed to keep `log_start <= last_stable <= high_watermark <= log_end`.
     pub fn offsets(&self) -> Option<LogOffsets> {
         let last_stable = self.latest.last_stable?.max(self.latest.log_start?);
         let high_watermark = self.latest.high_watermark?.max(last_stable);
@@ -177,15 +177,15 @@ impl ObservedPartition {
         self.offsets().map_or(0, |it| self.history.unstable_ms(self.sampled_at, it.last_stable))
     }
 
-    /// How long a follower has lacked a record of its leader, at least. `None` if that is no longer than
-    /// usual.
+    /// A lower bound on how long a follower has lacked a record of its leader. Returns `None` if that is less
+    /// than `LAGGING_MS`.
     pub(super) fn lagging_ms(&self, follower: BrokerId) -> Option<u64> {
         let (_, since) = self.catch_up_targets.get(&follower)?;
         Some(ms_between(*since, self.sampled_at)).filter(|ms| *ms >= LAGGING_MS)
     }
 
     /// Whether a member of the ISR has reported a log end at or below the high watermark, which explains why
-    /// that stands still.
+    /// the high watermark does not advance.
     pub(super) fn has_member_behind(&self) -> bool {
         let high_watermark = self.offsets().map(|it| it.high_watermark);
         let mut log_ends = self.metadata.isr.iter().filter_map(|id| self.latest.log_ends.get(id));

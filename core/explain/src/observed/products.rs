@@ -1,7 +1,8 @@
-//! Allows for clusters that speak Kafka's protocol, but replicate in another way or hide how they do.
+//! Handles clusters that speak Kafka's protocol, but replicate differently or hide their replicas: Redpanda,
+//! Confluent Server with observers, and Azure Event Hubs.
 //!
 //! Their metadata is rewritten into what it would be on Kafka. A rule that still lacks its evidence is
-//! skipped, and a gap says so.
+//! skipped, and the answer lists it as not checked.
 
 use serde::Deserialize;
 
@@ -60,7 +61,7 @@ impl ObservedCluster {
             metadata.isr.retain(|id| self.brokers.contains_key(id));
         }
 
-        // The observers come last. One that has been promoted is in the ISR, and counts.
+        // The observers come last. A promoted observer is in the ISR, and is kept as a replica.
         let first_observer =
             metadata.replicas.len().saturating_sub(observers(topic.configs_at(metadata.leader)));
         let observers = metadata.replicas.split_off(first_observer);

@@ -29,7 +29,7 @@ const VOTER_LATE_MS: u64 = 1500;
 #[derive(Debug, Clone, Default)]
 pub struct QuorumSample {
     pub voters: BTreeSet<i32>,
-    /// How long ago each voter and broker last fetched. A new leader does not list those that have not.
+    /// How long ago each voter and broker last fetched. A new leader omits nodes that have not fetched yet.
     pub fetched_ms_ago: BTreeMap<i32, u64>,
 }
 
@@ -65,7 +65,7 @@ pub struct ObservedQuorum {
     pub is_unsupported: bool,
     /// The latest response, with the time of its request.
     latest: Option<(Mono, QuorumSample)>,
-    /// Since when the responses have listed the same nodes.
+    /// The time since which all responses have listed the same nodes.
     same_nodes_since: Mono,
     /// The time of the first request without a response, and the number of samples since.
     unanswered: Option<(Mono, u32)>,
@@ -156,7 +156,7 @@ impl ObservedQuorum {
         self.latest.iter().flat_map(|(_, sample)| sample.voters.iter().copied())
     }
 
-    /// The voters that have not fetched recently, but not for long enough to count as down (see
+    /// The voters whose last fetch is late, but not yet late enough for them to count as down (see
     /// [`Self::misses`]).
     pub(super) fn late_voters(&self) -> impl Iterator<Item = i32> {
         self.voters().filter(|id| {

@@ -95,7 +95,8 @@ impl Assessment<'_> {
             .map_or_else(|| "the request has failed".to_owned(), |(_, reason)| reason.to_string())
     }
 
-    /// How long a dead broker stays listed. The controllers apply their own value, which is usually the same.
+    /// How long a dead broker stays listed in the metadata. This reads the brokers' session timeout. The
+    /// controllers apply their own value, which is usually the same.
     pub(super) fn session_ms(&self) -> u64 {
         if self.cluster.quorum.is_unsupported {
             self.cluster.setting("zookeeper.session.timeout.ms").unwrap_or(ZOOKEEPER_SESSION_MS)
@@ -225,7 +226,7 @@ impl Assessment<'_> {
             return Some(ReplicaDiagnostics { role: Role::Offline, offline_because, ..follower });
         }
 
-        // A replica that is being added is outside the ISR for a good reason.
+        // Leave out a replica that a reassignment is still filling: it is expected to be outside the ISR.
         let is_filling =
             |id| partition.adding.contains(&id) && !metadata.isr.contains(&id) && !self.state(id).is_down();
         let mut followers = self.followers(&query.topic, query.partition, partition);

@@ -16,16 +16,16 @@ use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::some_names;
 
-/// A rebalance that takes less is routine. The initial delay and a heartbeat interval fit in it.
+/// A shorter rebalance is normal. The initial delay and a heartbeat interval fit in this time.
 const LONG_REBALANCE_MS: u64 = 15_000;
-/// This many departures of members can be a pattern.
+/// The fewest departures of members that can count as a pattern.
 const MIN_DEPARTURES: usize = 2;
-/// A member that exceeds `max.poll.interval.ms` in its first poll leaves at most this much later.
+/// A member that exceeds `max.poll.interval.ms` in its first poll leaves at most this long after that limit.
 const LEAVING_SLACK_MS: u64 = 10_000;
-/// For this long, a member's timeout is worth a note.
+/// A member's session timeout is reported as a note for this long afterwards.
 const RECENT_TIMEOUT_MS: u64 = 15 * 60_000;
-/// The tolerance when the end of a rebalance is compared with another change. Its time and its duration are
-/// taken from different clocks.
+/// The tolerance when the end of a rebalance is compared with another change. The rebalance's time and its
+/// duration are taken from different clocks.
 const ROUNDING_MS: u64 = 100;
 /// The default of `max.poll.interval.ms`.
 const DEFAULT_POLL_INTERVAL_MS: u64 = 300_000;
@@ -141,7 +141,7 @@ pub(super) fn rebalances(evidence: &Evidence) -> Vec<Observation> {
     observations
 }
 
-/// A rebalance that is under way, or a member that will cause one.
+/// Reports a rebalance that is under way, or a silent member that is about to cause one.
 fn rebalance_in_progress(evidence: &Evidence, group: &GroupProgress) -> Option<Observation> {
     let (cause, text) = rebalance_wait(&group.status).unwrap_or_else(|| membership(&group.status));
     let running = group.status.rebalances.iter().find(|rebalance| rebalance.took_ms.is_none());
@@ -150,7 +150,7 @@ fn rebalance_in_progress(evidence: &Evidence, group: &GroupProgress) -> Option<O
         Cause::Nothing | Cause::GroupEmpty => return None,
         Cause::MemberSilent => Severity::Problem,
         _ if running.is_some_and(|it| age_ms(group, it) >= LONG_REBALANCE_MS) => Severity::Problem,
-        // Samples do not show when a rebalance began, so one that lasts through a default watch counts.
+        // Samples do not show when a rebalance began, so lasting through a default watch counts as long.
         _ if watched_ms.is_some_and(|ms| *ms >= Watch::DEFAULT_MS) => Severity::Problem,
         _ => Severity::Note,
     };
@@ -201,7 +201,7 @@ fn left_at_poll_timeout(group: &GroupProgress, departure: &Rebalance) -> bool {
     departure.cause == RebalanceCause::Left && (limit..=limit + LEAVING_SLACK_MS).contains(&stayed_ms)
 }
 
-/// Whether records have been waiting for this long, and no offset of the group has moved.
+/// Whether records have been waiting for `for_ms`, and no offset of the group has moved in that time.
 fn has_made_no_progress(evidence: &Evidence, group: &GroupProgress, for_ms: u64) -> bool {
     let mut has_waiting_records = false;
     for topic in &group.topics {
@@ -380,7 +380,7 @@ fn removed_member(group: &GroupProgress) -> Option<Observation> {
     Some(Observation::note(Code::MemberRemoved, seen))
 }
 
-/// The last departure, if the member had crashed or was killed.
+/// Reports the last departure if it was a recent session timeout, as after a crash or a kill.
 fn expired_session(group: &GroupProgress) -> Option<Observation> {
     let history = &group.status.rebalances;
     let last = history.iter().rfind(|it| is_departure(it))?;

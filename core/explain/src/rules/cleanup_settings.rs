@@ -1,5 +1,6 @@
-//! Says which settings keep the records of a log whose segments are unknown, as they are in a client's view.
-//! `delete.rs` gives more exact reasons where a leader has reported its segments.
+//! Explains from a topic's settings why its records have not been deleted or compacted yet. This is used when
+//! the log's segments are unknown, as they are to a Kafka client. `delete.rs` gives more exact reasons when a
+//! leader has reported its segments.
 
 use super::{size, size_zh};
 use crate::evidence::Partition;
