@@ -10,8 +10,8 @@ use crate::query::PartitionQuery;
 use crate::report::{Node, NodeReport};
 use crate::view::ClusterView;
 
-/// A broker's heartbeat is overdue after half of its session, or after this time: more than two default
-/// intervals.
+/// A broker's heartbeat is overdue after this time or half of its session, whichever is shorter. This is more
+/// than two default heartbeat intervals.
 pub(crate) const MAX_OVERDUE_MS: u64 = 4500;
 
 /// Whether the nodes that have responded confirm the silence of `node`.
@@ -59,7 +59,7 @@ pub fn is_silence_confirmed(node: &Node, reports: &[NodeReport]) -> bool {
 pub enum Heartbeats {
     /// A heartbeat has arrived since the connection failed, so the broker runs.
     Arrive,
-    /// Its metadata stream is open, and its next heartbeat is not overdue yet.
+    /// The broker's metadata stream is open, and its next heartbeat is not overdue yet.
     Awaited,
     /// Nothing shows that the broker runs: its heartbeat is overdue, its metadata stream is closed, or it is
     /// fenced.

@@ -9,18 +9,19 @@ use serde::{Deserialize, Serialize};
 use crate::log_history::LogOffsets;
 use crate::time::Elapsed;
 
-/// The brokers report at different moments, so a transaction that wrote this recently may just have ended.
+/// A transaction that no coordinator lists counts as hanging only after it has been idle this long. The
+/// brokers report at different moments, so a more recent transaction may just have ended.
 const MIN_HANGING_MS: i64 = 5000;
 
 /// What one broker knows about the transactions of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionDiagnostics {
     pub broker: BrokerId,
-    /// Set if it leads the partition.
+    /// Set if this broker leads the partition.
     pub leader: Option<StableOffsetDiagnostics>,
     /// The unfinished transactions that it coordinates and that include the partition.
     pub coordinated: Vec<CoordinatedTransaction>,
-    /// The number of partitions of `__transaction_state` for which that list is complete.
+    /// The number of partitions of `__transaction_state` for which `coordinated` is complete.
     pub listed_shards: usize,
     /// The number of partitions of `__transaction_state`.
     pub total_shards: usize,
@@ -62,17 +63,17 @@ pub struct CoordinatedTransaction {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum TransactionStatus {
-    /// It waits for its producer to end it, or for its timeout.
+    /// The transaction waits for its producer to end it, or for its timeout.
     Open,
-    /// It has ended, and waits for its marker.
+    /// The transaction has ended, and its marker has not reached the leader yet.
     Ending,
-    /// It waits for the replication of its marker.
+    /// The transaction's marker is in the log, but is not replicated yet.
     Replicating,
-    /// It waits for a coordinator that is down or loading.
+    /// No coordinator has listed the transaction, and at least one coordinator is down or loading.
     CoordinatorUnavailable,
-    /// It waits for an operator, because no coordinator knows it.
+    /// No coordinator knows the transaction, so an operator has to abort it.
     Hanging,
-    /// No coordinator has listed it, but one may have hidden it or not have responded.
+    /// No coordinator has listed the transaction, but a coordinator may have hidden it or not responded.
     NotChecked,
 }
 
@@ -104,7 +105,7 @@ pub struct Stability {
     pub text: String,
 }
 
-/// Combines the facts of the brokers that responded. Returns `None` if no leader is among them.
+/// Combines the reports of the brokers that responded. Returns `None` if no leader is among them.
 pub fn diagnose_stability(
     topic: &str,
     partition: i32,
@@ -137,9 +138,9 @@ impl Stability {
 
     /// Builds the explanation from a client's samples.
     ///
-    /// The leader must have had `logged` both before and after the coordinators were asked, which proves that
-    /// it has not just ended. `known` is the coordinator that has listed it, with that entry. `is_complete`
-    /// says that no coordinator can have left it out.
+    /// The leader must have reported `logged` both before and after the coordinators were asked, which proves
+    /// that the transaction has not just ended. `known` is the coordinator that has listed the transaction,
+    /// with its entry. `is_complete` is true if no coordinator can have omitted it.
     pub fn observed(
         topic: &str,
         partition: i32,

@@ -16,7 +16,7 @@ pub enum Stage {
     BeAssigned,
     BeConsumed,
     BeDeleted,
-    /// A step of a later release.
+    /// A step that a later release has added.
     #[serde(other)]
     Other,
 }

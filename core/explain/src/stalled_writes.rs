@@ -18,20 +18,20 @@ use crate::time::Elapsed;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum Stall {
-    /// It failed with an error that clients retry.
+    /// The write failed with an error that clients retry.
     Retried {
         /// Kafka's name of the error.
         error: String,
         /// The number of failed attempts.
         count: u64,
-        /// The time since the last one.
+        /// The time since the last failed attempt.
         ms_ago: u64,
-        /// Whether it keeps failing, with no successful request of the client in between.
+        /// Whether the write keeps failing, with no successful request of the client in between.
         persists: bool,
     },
     /// The broker has not responded yet.
     Waiting,
-    /// The client keeps asking for the topic's leaders, and this one is missing or does not respond.
+    /// The client keeps asking for the topic's leaders, and this partition's leader is missing or silent.
     NoLeader { leader: Option<BrokerId> },
 }
 
@@ -48,12 +48,12 @@ pub struct StalledWrites {
     pub acks: i16,
     /// The request's timeout.
     pub timeout_ms: u64,
-    /// The text of `explain`, or the broker's own reason if that finds no cause.
+    /// The reason from the diagnosis, or the broker's own reason if the diagnosis finds no cause.
     pub why: String,
 }
 
 impl StalledWrites {
-    /// The write whose diagnosis explains these.
+    /// Returns the query for a hypothetical write with the same partition, `acks` and timeout.
     pub fn query(&self) -> PartitionQuery {
         let acks = match self.acks {
             0 => Acks::None,
@@ -94,7 +94,7 @@ pub(crate) fn keep_representatives(all: &mut Vec<StalledWrites>, silent_brokers:
     all.retain(
         |it| !matches!(it.stall, Stall::NoLeader { leader: Some(id) } if !silent_brokers.contains(&id)),
     );
-    // The first entry of each kind stays. Among retries, that is a persistent or else the most recent one.
+    // The first entry of each kind stays. Among retries, a persistent one wins, then the latest.
     all.sort_by_key(|it| match it.stall {
         Stall::NoLeader { .. } => (0, 0, it.partition),
         Stall::Retried { persists: true, .. } => (1, 0, it.partition),
@@ -118,7 +118,7 @@ pub(crate) fn explain(all: &mut Vec<StalledWrites>, diagnoses: &[(PartitionQuery
         writes.explain(diagnosis) && seen.insert((query.topic, query.partition))
     });
     // A missing leader comes last. It is inferred from Metadata requests, which name no partition, so the
-    // client may never write to this one.
+    // client may never write to this partition.
     all.sort_by_key(|writes| matches!(writes.stall, Stall::NoLeader { .. }));
 }
 

@@ -38,7 +38,7 @@ struct State {
     responses_overlap: bool,
     /// If a response is still being sent in parts: when its first part left.
     first_part: Option<u64>,
-    /// When each response was sent that no request has followed yet, oldest first.
+    /// The send times of the responses that no request has followed yet, oldest first.
     responses: VecDeque<u64>,
     /// The duration of the last completed turn.
     turnaround: u64,
@@ -66,7 +66,7 @@ impl StreamTimes {
         self.state().responses_overlap = overlap;
     }
 
-    /// Records a request that takes at most `max_bytes` of a partition.
+    /// Records a request whose limit for each partition is `max_bytes`.
     pub fn record_request(&self, now: Mono, max_bytes: u64) {
         let state = &mut *self.state();
         let previous_us = std::mem::replace(&mut state.last_request, now.0);
@@ -88,7 +88,7 @@ impl StreamTimes {
         }
     }
 
-    /// Records that a part of a response is sent. From the first one on, the leader may be waiting for the
+    /// Records that a part of a response is sent. From the first part on, the leader may be waiting for the
     /// follower.
     pub fn record_part(&self, now: Mono) {
         self.state().first_part.get_or_insert(now.0);
@@ -105,9 +105,9 @@ impl StreamTimes {
             state.responses.push_back(previous_us);
         }
         state.responses.push_back(sent);
-        // Keep only as many responses as further requests can be expected: the part of the window that the
-        // leader does not hold, but at least the unacknowledged ones. The response to an extra request is
-        // followed by a request only if it has records to acknowledge.
+        // Keep one response for each request that can still be expected. That is the part of the window which
+        // the leader does not hold, but at least the number of unacknowledged responses. The response to an
+        // extra request is followed by a request only if it has records to acknowledge.
         let unacknowledged = if state.responses_overlap { 2 } else { 1 };
         while state.responses.len() > state.window.saturating_sub(state.held_requests).max(unacknowledged) {
             state.responses.pop_front();

@@ -21,7 +21,7 @@ pub const SLOW_APPEND_MS: u64 = 100;
 /// A working controller decides an ISR change well within this time.
 const STUCK_ISR_CHANGE_MS: u64 = 1000;
 /// How long a broker may get no metadata while the active controller changes. With the default timers, a
-/// broker leaves a silent controller after 3 s, and the election may take until 4 s.
+/// broker gives up on a silent controller after 3 s, and the election may take up to 4 s.
 const CONTROLLER_CHANGE_MS: u64 = 5000;
 
 /// The node reports, indexed for the checks.
@@ -168,7 +168,7 @@ impl<'a> ClusterView<'a> {
         brokers.iter().find(|it| it.id == broker)
     }
 
-    /// The broker that the metadata names as leader, and its replica, whichever role that has taken.
+    /// The broker that the metadata names as leader, and its replica, whatever role that replica is in.
     pub(crate) fn designated_leader(&self) -> Option<(&'a BrokerDiagnostics, &'a ReplicaDiagnostics)> {
         let leader = *self.brokers.get(&self.partition?.leader?)?;
         Some((leader, leader.replica.as_ref()?))

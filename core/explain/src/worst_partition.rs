@@ -25,7 +25,7 @@ pub fn representative_partitions(partitions: impl Iterator<Item = PartitionDiagn
 ///
 /// Partitions without a leader and those with the smallest ISR are picked first. Most other faults belong to
 /// a broker or to the link between two brokers, and so affect all partitions with the same leader and
-/// followers alike. One of those is enough.
+/// followers alike. One such partition is enough.
 pub(crate) fn representatives<'a>(
     partitions: impl Iterator<Item = (Option<BrokerId>, &'a [BrokerId], &'a [BrokerId])>,
 ) -> Vec<usize> {

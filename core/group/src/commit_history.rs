@@ -1,5 +1,5 @@
 //! Remembers how one group's offsets have moved, so that `explain` can tell a stuck consumer from one that
-//! commits rarely. It takes a fixed size for each stored offset, is lost at a failover, and no decision of
+//! commits rarely. The history has a fixed size per stored offset and is lost at a failover. No decision of
 //! the coordinator uses it.
 //!
 //! An *advance* is a commit of a higher offset. The *pace* is how fast the offset rises, which `explain`
@@ -53,7 +53,7 @@ pub(crate) struct AcceptedCommit {
     pub(crate) offset: i64,
     /// Whether the group had no offset for the partition.
     pub(crate) is_first: bool,
-    /// Whether it came from an administrator, or from a consumer that assigns its own partitions.
+    /// Whether the commit came from an administrator, or from a consumer that assigns its own partitions.
     pub(crate) without_member: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A group of any kind. `groups.rs` passes each request of a member here, and this passes it on to the code
+//! A group of any kind. `groups.rs` passes each member's request to `Group`, which dispatches it to the code
 //! for the group's kind.
 //!
 //! All kinds share one namespace of ids, so a joining member may find a group of another kind:
@@ -38,7 +38,7 @@ use crate::operation::{Operation, Reply};
 use crate::record::{CLASSIC_GROUP, Key};
 use crate::share::{self, ShareGroup};
 
-/// The member epoch with which a member joins a consumer or share group. Those for leaving are negative.
+/// The member epoch with which a member joins a consumer or share group. The epochs for leaving are negative.
 const JOIN_EPOCH: i32 = 0;
 
 /// The epoch of a new consumer group, before its first member raises it.
@@ -219,7 +219,7 @@ impl Group {
             Group::Classic(group) => normalized.and_then(|()| group.join(op, ticket, caller, request)),
             Group::Absent | Group::Consumer(_) => {
                 normalized?;
-                // Only a new member creates a group. This error makes the client retry as one.
+                // Only a new member creates a group. This error makes the client retry without an id.
                 if !request.member_id.is_empty() {
                     return Err(ErrorCode::UnknownMemberId);
                 }

@@ -29,7 +29,7 @@ use crate::offsets::Offsets;
 use crate::operation::{GroupContext, Operation, Reply};
 use crate::share::StateRequest;
 
-/// A group with its timer, and with diagnostics that are not stored and outlast a change of its kind.
+/// A group with its timer and diagnostics. The diagnostics are not stored, and survive a change of kind.
 #[derive(Debug, Default)]
 struct Entry {
     group: Group,

@@ -205,7 +205,7 @@ impl Incidents {
         push_bounded(&mut self.refusals, (refusal, now));
     }
 
-    /// Notes that a number of `offsets` have expired. `topics` are those in which the group has none left.
+    /// Records an expiry. `offsets` is how many expired, and `topics` are those in which none are left.
     pub(crate) fn record_expiry(&mut self, now: Mono, group: &str, topics: Vec<String>, offsets: usize) {
         let topics = topics.into_iter().take(MAX_NAMES).collect();
         let expiry = OffsetExpiry { group: shortened(group).to_owned(), topics, offsets, ms_ago: 0 };

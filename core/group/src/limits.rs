@@ -19,7 +19,7 @@ pub(crate) const MAX_REGEX_BYTES: usize = 4096;
 /// The maximum size of a compiled regular expression.
 pub(crate) const MAX_COMPILED_REGEX_BYTES: usize = 256 << 10;
 
-/// The bytes of topic names that a group matches before it lets other work run.
+/// How many bytes of topic names a group matches against a regular expression before other work may run.
 pub(crate) const REGEX_STEP_BYTES: usize = 512;
 
 /// While the high watermark is stuck, commits are rejected once this many offsets wait for replication.

@@ -161,8 +161,8 @@ impl Loader {
         Ok(())
     }
 
-    /// Returns the offsets, and each group with its id. An id that has only offsets, as those of consumers
-    /// that assign their own partitions do, becomes an empty classic group.
+    /// Returns the offsets, and each group with its id. An id that has only offsets, such as that of a
+    /// consumer which uses `assign()`, becomes an empty classic group.
     pub(crate) fn finish(mut self) -> (Offsets, impl Iterator<Item = (String, Group)>) {
         for id in self.offsets.group_ids() {
             self.groups.entry(id.to_owned()).or_default();

@@ -1,4 +1,4 @@
-//! The rules for connections: can a client reach each broker, and is it let in?
+//! The rules for connections: can a client reach each broker, and does the broker accept it?
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -171,14 +171,14 @@ pub(super) fn denied_subject(evidence: &Evidence) -> Vec<Observation> {
     vec![observation]
 }
 
-/// The command that adds an ACL. It leaves the principal open, because the protocol does not tell a client
-/// its own.
+/// The command that adds an ACL. The principal is a placeholder, because the protocol does not tell a client
+/// its own principal.
 fn grant_command(permission: &str) -> String {
     format!("kafka-acls.sh --add --allow-principal User:NAME {permission}")
 }
 
 /// Whether a refusal belongs in the answer about the subject. A failed handshake names no topic or group, so
-/// it may concern any.
+/// it may concern any subject.
 fn concerns(evidence: &Evidence, client: &RefusedClient) -> bool {
     match (&evidence.subject, &client.topic, &client.group) {
         (Subject::Cluster, ..) | (_, None, None) => true,
@@ -193,8 +193,8 @@ fn concerns(evidence: &Evidence, client: &RefusedClient) -> bool {
     }
 }
 
-/// Whether a past ACL denial may still explain the user's problem. A denial of a group does not if the group
-/// now has members, because the ACL must have been granted since.
+/// Whether a past ACL denial may still explain the user's problem. If a group was denied but now has members,
+/// the ACL must have been granted since, so that denial is no explanation.
 fn may_still_stop_subject(evidence: &Evidence, client: &RefusedClient) -> bool {
     match &evidence.subject {
         Subject::Cluster => true,

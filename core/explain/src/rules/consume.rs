@@ -39,7 +39,7 @@ const MAX_STUCK_MS: u64 = 15 * 60_000;
 const RHYTHM_ADVANCES: u32 = 3;
 /// A consumer whose rhythm is unknown is stuck after this long at the earliest.
 const STUCK_WITHOUT_RHYTHM_MS: u64 = 150_000;
-/// A group has a backlog if a record had waited this long when it last committed.
+/// A group has a backlog if its next record had already waited this long at the group's last commit.
 const BACKLOG_MS: u64 = 5000;
 /// A backlog that is worked off within this time is a burst.
 const BURST_SECONDS: f64 = 300.0;
@@ -50,9 +50,9 @@ const MIN_PACE_MS: u64 = 5000;
 const MIN_SAMPLED_PACE_MS: u64 = 4000;
 /// A record may have been readable for this much longer than the history shows.
 const SAMPLING_ERROR_MS: u64 = 2000;
-/// For this long, the expiry of its offsets is a problem for a group. After that it is a note.
+/// The expiry of a group's offsets is reported as a problem for this long, and then as a note.
 const RECENT_EXPIRY_MS: u64 = 24 * 3_600_000;
-/// For this long after a group's first commit, where it has started is worth a note.
+/// A group's starting offset is worth a note for this long after its first commit.
 const NEW_GROUP_MS: u64 = 15 * 60_000;
 /// A lag is growing if records arrive more than this many times as fast as they are consumed.
 const GROWING_RATIO: f64 = 1.1;
@@ -64,7 +64,7 @@ struct Cursor<'a> {
     log: &'a LogEvidence,
     position: &'a Position,
     committed: i64,
-    /// The offset of the next record, if the log was read there.
+    /// The offset of the first data record from `committed` on. `None` if the log was not read there.
     next_record: Option<i64>,
     watch: Option<&'a Watch>,
 }
@@ -133,7 +133,7 @@ impl Cursor<'_> {
     }
 
     /// The severity of a committed offset outside the log. It is a problem if a consumer reads the partition,
-    /// or if the user has asked about this group. For an unused group it is otherwise only a note.
+    /// or if the user has asked about this group. Otherwise it is only a note.
     fn severity(&self, evidence: &Evidence) -> Severity {
         if self.has_reader() || matches!(evidence.subject, Subject::Group(_)) {
             Severity::Problem
@@ -468,7 +468,7 @@ fn commits_one_short(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<Ob
     let first = lagging.first()?;
 
     // A consumer with this mistake never reaches a lag of 0. If it has done so in any partition that has
-    // records, it is more likely stuck on the last record of the others.
+    // records, it is more likely stuck on the last record of the other partitions.
     let has_finished_one = cursors.iter().any(|it| it.lag() == 0 && it.log.log_end > 0);
     let seen = Text::new(
         format!(
@@ -581,8 +581,8 @@ fn abandoned_topics(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<Obs
 
 /// Detects an owned partition whose committed offset does not move, although it has a lag.
 fn standstill(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<Observation> {
-    // A member with a backlog may work through its partitions one at a time, so that the others stand still
-    // for long. A member that advances in any partition therefore gets a longer limit.
+    // A member with a backlog may work through its partitions one at a time, so that the rest stand still for
+    // a long time. A member that advances in any partition therefore gets a longer limit.
     let is_moving = |position: &&Position| {
         position.history.is_some_and(|history| history.moved_ms_ago < NOTICEABLE_STANDSTILL_MS)
     };
@@ -668,8 +668,8 @@ fn standstill(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<Observati
     Some(observation.at(worst.partition, count).with_command(command))
 }
 
-/// How fast a consumer got through records between an earlier commit and its last, and a lower bound on how
-/// fast they arrived meanwhile.
+/// How fast a consumer read records between an earlier commit and its last commit, and a lower bound on how
+/// fast records arrived in that time.
 struct Pace {
     consumed_per_second: f64,
     arriving_per_second: f64,
@@ -700,7 +700,7 @@ impl Pace {
     }
 }
 
-/// A group that advances and has a backlog, but has committed too rarely during a watch to show its pace.
+/// Detects a group that advances with a backlog, but committed too rarely in a watch to show its pace.
 fn unmeasured_backlog(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<Observation> {
     let behind = Vec::from_iter(cursors.iter().filter(|it| {
         let has_advanced = it.position.history.is_some_and(|history| history.advances > 0);

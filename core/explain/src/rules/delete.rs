@@ -2,7 +2,7 @@
 //! be deleted?
 //!
 //! A minikafka leader reports its segments, which allows an exact answer. A Kafka client sees only the ages
-//! of the records, and `cleanup_settings.rs` words the less exact answer for that case.
+//! of the records, and `cleanup_settings.rs` gives a less exact answer for that case.
 
 use super::{cleanup_settings, counted, same_for_rest, size, size_zh};
 use crate::catalog::Code;
@@ -12,7 +12,7 @@ use crate::log_evidence::{CleanupSettings, CompactionSettings, LogEvidence, Reco
 use crate::text::Text;
 use crate::time::Elapsed;
 
-/// A producer's clock may be ahead by this much without anybody noticing it in retention.
+/// A timestamp that is at most this far in the future is never reported: it barely delays retention.
 const CLOCK_SKEW_MS: i64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
 /// A timestamp that is this far ahead has the wrong unit, because no clock is that wrong.
@@ -20,7 +20,7 @@ const CENTURY_MS: i64 = 100 * 365 * 24 * HOUR_MS;
 /// A timestamp that is this old was probably given in seconds. Read as milliseconds, it falls in January
 /// 1970.
 const HALF_CENTURY_MS: i64 = CENTURY_MS / 2;
-/// The largest topic is named only from this size on.
+/// The largest topic is reported only if it has at least this many bytes.
 const LARGE_TOPIC_BYTES: u64 = 1_000_000;
 
 /// A log that has records.
@@ -48,13 +48,13 @@ fn stored_logs(evidence: &Evidence) -> impl Iterator<Item = StoredLog<'_>> {
     })
 }
 
-/// Prepares a time for display. A negative one is shown as 0.
+/// Prepares a duration for display. A negative duration is shown as 0.
 fn elapsed(ms: i64) -> Elapsed {
     Elapsed(ms.max(0).unsigned_abs())
 }
 
-/// Reports at most one finding about retention: a timestamp in the future, an ancient one or, for a topic,
-/// why its oldest segment is still there.
+/// Reports at most one finding about retention: a timestamp in the future, a timestamp from decades ago or,
+/// if the subject is a topic, why its oldest segment is still there.
 pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
     let deleting = Vec::from_iter(stored_logs(evidence).filter(|it| it.settings.deletes));
     let ahead = Vec::from_iter(deleting.iter().filter_map(|it| Some((it, it.future_timestamp_ms()?))));
@@ -105,6 +105,7 @@ pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
             .retention_bytes
             .is_some_and(|limit| it.segments.map_or(it.log.bytes, |all| all.bytes) > limit)
     };
+
     if let Some(kept) =
         stored_logs(evidence).find(|it| !it.settings.deletes && it.settings.compaction.is_none())
     {
@@ -114,6 +115,7 @@ pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
         );
         return vec![Observation::note(Code::RetentionWaits, seen).at(kept.partition, 0).routine_if(false)];
     }
+
     let oldest =
         deleting.iter().rev().max_by_key(|it| (it.is_overdue(), is_oversized(it), it.ages().first_ms));
     let note = |it: &StoredLog<'_>| {
@@ -290,7 +292,7 @@ impl StoredLog<'_> {
         )
     }
 
-    /// Says why the oldest segment is still there, and when it will go.
+    /// Says why the oldest segment is still there, and when it will be deleted.
     fn why_retained(&self) -> Text {
         let StoredLog { partition, log, segments, topic, settings } = *self;
         let Some(segments) = segments else {

@@ -1,4 +1,4 @@
-//! The rules for disks: does a broker's disk keep up with its background work, and what lies on it unused?
+//! The rules for disks: does a broker's disk keep up with its background work, and does it hold unused data?
 
 use super::{counted, size, size_zh};
 use crate::catalog::Code;
@@ -56,8 +56,8 @@ pub(super) fn removal_backlogs(evidence: &Evidence) -> Vec<Observation> {
     behind.map(observe).collect()
 }
 
-/// Reports the `*-stray` directories of each broker. This is a note, because they harm no client, and only
-/// for the cluster, because they belong to no topic that exists.
+/// Reports the `*-stray` directories of each broker, which hold logs that it no longer serves. They harm no
+/// client, so this is only a note, and only in an answer about the cluster.
 pub(super) fn strays(evidence: &Evidence) -> Vec<Observation> {
     if evidence.subject != Subject::Cluster {
         return Vec::new();
@@ -90,8 +90,8 @@ fn is_backlog(work: WaitingWork) -> bool {
     work.count > 0 && work.oldest_ms >= BACKLOG_MS
 }
 
-/// The disks that concern the subject. All replicas of a broker share its disk, so a topic is concerned by
-/// every broker that has one of its replicas.
+/// The disks that concern the subject. All replicas of a broker share its disk, so every broker that has a
+/// replica of a topic matters to that topic.
 fn relevant_disks(evidence: &Evidence) -> impl Iterator<Item = &DiskEvidence> {
     evidence.disks.iter().filter(|disk| {
         evidence.subject == Subject::Cluster

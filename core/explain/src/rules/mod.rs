@@ -100,8 +100,8 @@ const RULES: &[Rule] = &[
 ];
 
 impl Rule {
-    /// Whether the rule runs for this subject. A group is not affected by how its topics' replicas fare, or
-    /// by when their records go.
+    /// Whether the rule runs for this subject. The rules for replication and deletion are skipped for a
+    /// group, which neither of them affects.
     fn applies_to(&self, subject: &Subject) -> bool {
         let is_about_storage = matches!(self.step, Stage::Replicate | Stage::BeDeleted);
         !(is_about_storage && matches!(subject, Subject::Group(_)))
@@ -167,8 +167,8 @@ fn drop_notes_of_single_subjects(observations: &mut Vec<Observation>) {
     });
 }
 
-/// The sort key of a code among the findings of one severity. For a topic or group, what stops its records
-/// comes first, because programs take the first finding for the worst.
+/// The sort key of a code among the findings of one severity. For a topic or group, the faults that stop its
+/// records come first, because programs treat the first finding as the worst.
 fn rank(subject: &Subject, code: Code) -> usize {
     const FIRST: [Code; 5] = [
         Code::AddressUnreachable,
@@ -189,8 +189,8 @@ fn rank(subject: &Subject, code: Code) -> usize {
     }
 }
 
-/// Inserts the verdict before the other findings of its severity, because it is about the very thing that was
-/// asked. It replaces the first finding with the same code, which says the same in fewer words.
+/// Inserts the verdict before the other findings of its severity, because it answers the user's question
+/// directly. It replaces the first finding with the same code, which says the same in fewer words.
 fn put_verdict_first(evidence: &Evidence, observations: &mut Vec<Observation>) {
     let Some(mut verdict) = nodes::verdict(evidence) else { return };
     if let Some(index) = observations.iter().position(|it| it.code == verdict.code) {
@@ -229,12 +229,12 @@ impl Findings {
     }
 }
 
-/// The severity of something that last happened this long ago.
+/// Returns `Problem` for an event within the last `CURRENT_MS`, and `Note` for an older event.
 fn severity_after(ms_ago: u64) -> Severity {
     if ms_ago < CURRENT_MS { Severity::Problem } else { Severity::Note }
 }
 
-/// A size for a sentence.
+/// Formats a size for a sentence, as in `512 bytes` or `1.5 MB`.
 fn size(bytes: u64) -> String {
     match bytes {
         ..1_000_000 => format!("{bytes} bytes"),

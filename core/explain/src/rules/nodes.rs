@@ -8,7 +8,7 @@ use crate::explanation::{Cause, Problem};
 use crate::finding::{Observation, Origin, Severity};
 use crate::text::{Text, some_names_zh};
 
-/// Turns the verdict on the subject into an observation. Returns `None` if it has found nothing, or if
+/// Turns the verdict on the subject into an observation. Returns `None` if the verdict names no fault, or if
 /// another rule reports the same cause better.
 pub(super) fn verdict(evidence: &Evidence) -> Option<Observation> {
     let verdict = evidence.verdict.as_ref()?;

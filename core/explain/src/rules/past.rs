@@ -1,5 +1,5 @@
-//! The rule for past failures: have writes or offset commits failed in the last minutes, although they may
-//! work again?
+//! The rule for past failures: have writes or offset commits failed in the last minutes, even if they work
+//! again now?
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::plural_names;
 
-/// One finding for each error, from the partition that had it last.
+/// Reports one finding for each error. It describes the partition in which that error occurred last.
 pub(super) fn failures(evidence: &Evidence) -> Vec<Observation> {
     let mut by_error = BTreeMap::<&str, Vec<&PastFailures>>::new();
     for failures in evidence.past_failures.iter().filter(|failures| concerns_subject(evidence, failures)) {
@@ -23,7 +23,7 @@ pub(super) fn failures(evidence: &Evidence) -> Vec<Observation> {
     }
 
     let observe = |mut all: Vec<&PastFailures>| {
-        // A former leader remembers its own failures in the same partition.
+        // A former leader may report the same partition too. Keep only the most recent entry of each.
         all.sort_by_key(|it| (&it.topic, it.partition, it.ms_ago));
         all.dedup_by_key(|it| (&it.topic, it.partition));
 
@@ -35,8 +35,8 @@ pub(super) fn failures(evidence: &Evidence) -> Vec<Observation> {
     by_error.into_values().filter_map(observe).collect()
 }
 
-/// Whether the failures belong in the answer. Those in the offsets topic concern the groups that are stored
-/// in their partition.
+/// Whether the failures belong in the answer. Failures in a partition of the offsets topic concern the groups
+/// that this partition stores.
 fn concerns_subject(evidence: &Evidence, failures: &PastFailures) -> bool {
     if failures.topic != OFFSETS_TOPIC {
         return evidence.topics.contains_key(&failures.topic);

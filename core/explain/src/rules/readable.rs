@@ -14,8 +14,7 @@ use crate::time::Elapsed;
 const LONG_UNREPLICATED_MS: u64 = 5000;
 /// A wait this long above the last stable offset is a problem.
 const LONG_UNSTABLE_MS: u64 = 10_000;
-/// A shorter wait for a transaction is routine: a transactional application nearly always has a young one
-/// open.
+/// A shorter wait for a transaction is routine: a transactional application nearly always has one open.
 const NOTICEABLE_MS: u64 = 2000;
 
 /// Reports the partition with the most records that a small ISR or a slow member keeps invisible.
@@ -72,8 +71,8 @@ pub(super) fn above_high_watermark(evidence: &Evidence) -> Vec<Observation> {
     vec![Observation::problem(Code::RecordsInvisible, seen).at(*partition, held.len())]
 }
 
-/// Reports the same fault for new leaders that give no offsets, because their ISR is too small to commit the
-/// log that they took over (KIP-207).
+/// Reports invisible records on new leaders that return no offsets, because their ISR is too small to commit
+/// the log that they took over (KIP-207).
 fn unavailable_ends(evidence: &Evidence) -> Vec<Observation> {
     let held = Vec::from_iter(evidence.partitions().filter(|it| it.state.is_end_unavailable));
     let Some(first) = held.first() else { return Vec::new() };
@@ -89,7 +88,7 @@ fn unavailable_ends(evidence: &Evidence) -> Vec<Observation> {
     vec![Observation::problem(Code::RecordsInvisible, seen).at(*first, held.len())]
 }
 
-/// Names each hanging transaction, and the oldest of the others.
+/// Reports each hanging transaction, and the open transaction that has held back consumers longest.
 pub(super) fn transactions(evidence: &Evidence) -> Vec<Observation> {
     let blocked = evidence.logs().filter(|(_, log)| log.last_stable < log.high_watermark);
     let (hanging, open): (Vec<_>, Vec<_>) = blocked.partition(|(partition, _)| {

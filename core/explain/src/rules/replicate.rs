@@ -1,4 +1,4 @@
-//! The rules for replication: do the followers keep up, and have they lately?
+//! The rules for replication: do the followers keep up, and have any left the ISR recently?
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,7 @@ use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::{plural_names, some_names};
 
-/// A replica flaps from this many departures from the ISR on. A restart, or two for an upgrade, stays below
-/// that.
+/// A replica that has left the ISR at least this often is flapping. One or two restarts stay below that.
 const FLAPPING_DEPARTURES: usize = 3;
 /// The flapping has ended if there was no departure for this long.
 const FLAPPING_ENDS_MS: u64 = 5 * 60_000;
@@ -27,13 +26,13 @@ fn missing(partition: Partition<'_>) -> impl Iterator<Item = BrokerId> {
     state.replicas.iter().copied().filter(|id| !state.isr.contains(id) && !state.adding.contains(id))
 }
 
-/// One finding for all partitions that have a leader, and a replica outside the ISR.
+/// Reports, in a single finding, all partitions that have a leader and a replica outside the ISR.
 pub(super) fn out_of_sync(evidence: &Evidence) -> Vec<Observation> {
     let is_affected = |it: &Partition<'_>| it.state.leader.is_some() && missing(*it).next().is_some();
     let affected = Vec::from_iter(evidence.partitions().filter(is_affected));
     let Some(first) = affected.first() else { return Vec::new() };
 
-    // The nodes' reports on a partition name its missing followers, and also say why they are missing.
+    // Skip this finding if the nodes' reports on the topic already name the followers and say why they lag.
     let is_about_follower = |cause| Code::of(cause).is_some_and(|code| code.entry().step == Stage::Replicate);
     if matches!(evidence.subject, Subject::Topic(_))
         && evidence.problems.iter().any(|it| is_about_follower(it.cause))
@@ -114,7 +113,7 @@ pub(super) fn isr_changes(evidence: &Evidence) -> Vec<Observation> {
         let (partition, worst) = all.iter().rev().max_by_key(|(_, departures)| departures.count)?;
         let last = Elapsed(worst.last_ms_ago);
         let seen = match worst.count {
-            // It is still out, which `out_of_sync` reports.
+            // The broker is still outside the ISR, which `out_of_sync` reports.
             1 if !partition.state.isr.contains(&id) => return None,
             1 => Text::new(
                 format!("Broker {id} left the ISR of {partition} {last} ago, and is back."),

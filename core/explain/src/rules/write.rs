@@ -1,4 +1,4 @@
-//! The rules for writes: does each partition accept them, and have those of real clients been accepted?
+//! The rules for writes: does each partition accept writes, and have any writes of real clients failed?
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ use crate::view::{plural_names, some_names};
 
 /// The most findings that each rule about failing clients reports.
 const MAX_FAILED_WRITES: usize = 5;
-/// A missing topic is reported from this many requests on. A program may check once or twice whether a topic
-/// exists.
+/// A missing topic is reported only after this many requests. A program may check once or twice whether a
+/// topic exists.
 const REPEATED_LOOKUPS: u64 = 3;
-/// The partitions of a topic are compared only from this many records on. Fewer can share a partition by
-/// chance.
+/// A topic's partitions are compared only if it has at least this many records. Fewer records can end up in
+/// one partition by chance.
 const MIN_RECORDS_TO_COMPARE: i64 = 20;
 
 /// Adds the command that explains the `worst` partition, unless the question is about its topic already.
@@ -31,7 +31,7 @@ fn with_command(observation: Observation, evidence: &Evidence, worst: Partition<
     }
 }
 
-/// The topics that a client keeps asking for. A question about one topic has its verdict instead.
+/// Reports the missing topics that clients keep requesting. For a single topic, the verdict covers this.
 pub(super) fn missing_topics(evidence: &Evidence) -> Vec<Observation> {
     if evidence.subject != Subject::Cluster {
         return Vec::new();
@@ -112,7 +112,7 @@ pub(super) fn isr_too_small(evidence: &Evidence) -> Vec<Observation> {
     )]
 }
 
-/// The finding for a write that has failed with the error of this name.
+/// Maps the name of a write's error to a finding code.
 fn code_of(error: &str) -> Code {
     let is_any = |codes: &[ErrorCode]| codes.iter().any(|code| code.name() == error);
     if is_any(&[ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge]) {
@@ -128,7 +128,7 @@ fn code_of(error: &str) -> Code {
     }
 }
 
-/// The latest failure of each client, topic and error.
+/// Reports the latest failure of each client, topic and error.
 pub(super) fn failed_writes(evidence: &Evidence) -> Vec<Observation> {
     let mut failures =
         Vec::from_iter(evidence.failed_writes.iter().filter(|failure| match &evidence.subject {
@@ -196,7 +196,7 @@ pub(super) fn empty_topics(evidence: &Evidence) -> Vec<Observation> {
             return None;
         }
         let observation = match logs.iter().fold(0_i64, |sum, log| sum.saturating_add(log.log_end)) {
-            // The topic has lost its records, and its offsets began again at 0. The details say why.
+            // The topic has lost its records, and its offsets restarted at 0. The answer's details say why.
             0 if evidence.topics_with_losses.contains(name) => return None,
             0 => Observation::note(
                 Code::TopicEmpty,
@@ -218,8 +218,8 @@ pub(super) fn empty_topics(evidence: &Evidence) -> Vec<Observation> {
     evidence.topics.iter().filter(|(name, _)| !name.starts_with("__")).filter_map(observe).collect()
 }
 
-/// Finds the partition that has nine tenths of a topic's records. Returns its index, its number of records,
-/// and the topic's.
+/// Finds the partition that has nine tenths of a topic's records. Returns
+/// `(partition index, records in the partition, records in the topic)`.
 pub(super) fn dominant_partition(topic: &TopicEvidence) -> Option<(i32, i64, i64)> {
     let mut counts = Vec::new();
     for (index, partition) in &topic.partitions {
@@ -233,7 +233,7 @@ pub(super) fn dominant_partition(topic: &TopicEvidence) -> Option<(i32, i64, i64
     dominates.then_some((index, largest, total))
 }
 
-/// Reports the topics in which one partition has nearly all records, or some have never got any.
+/// Reports the topics in which one partition has nearly all records, or some partitions have never had any.
 pub(super) fn uneven_partitions(evidence: &Evidence) -> Vec<Observation> {
     let own_topics = evidence.topics.iter().filter(|(name, _)| !name.starts_with("__"));
     let observations = own_topics.filter_map(|(name, topic)| {

@@ -50,8 +50,8 @@ fn recorded_texts(code: ErrorCode) -> impl Iterator<Item = &'static str> {
     })
 }
 
-/// Finds the error codes in a line that was normalized with [`words_of`]. Returns them, and the line without
-/// their phrases.
+/// Finds the error codes in a line that was normalized with [`words_of`]. Returns the codes, and the line
+/// with their phrases removed.
 pub(super) fn take_from(words: &str) -> (Vec<ErrorCode>, String) {
     let mut codes = Vec::new();
     let rest = PHRASES.replace_all(words, |found: &Captures<'_>| {

@@ -24,7 +24,7 @@ use crate::finding::{Finding, Findings, Severity};
 use crate::stage::Stage;
 use table::SYMPTOMS;
 
-/// A longer text is taken for a log, in which only errors count. The settings and routine messages in a log
+/// A longer text is treated as a log, in which only errors count. The settings and routine messages in a log
 /// would match the sentence patterns of nearly every symptom.
 const MAX_SENTENCES_BYTES: usize = 1000;
 
@@ -53,7 +53,7 @@ pub struct Symptom {
     /// What clients print when they give up. A timeout has many causes, so any other error in the text comes
     /// first.
     timeouts: &'static str,
-    /// What people say.
+    /// How users describe the symptom in their own words.
     sentences: &'static str,
     /// Whether the group matters more than the topic, if the text names both.
     is_about_group: bool,
@@ -75,7 +75,7 @@ pub struct Suspect {
     pub fix: &'static str,
 }
 
-/// What was understood of a text.
+/// The symptoms and the subject that were recognized in the user's text.
 #[derive(Debug)]
 pub struct Complaint {
     /// The symptoms that the text matches, the most specific first. There is at least one.
@@ -96,7 +96,7 @@ impl Patterns {
         Patterns(compiled.collect())
     }
 
-    /// Returns the symptoms that match, each with the index of its last line.
+    /// Returns the symptoms that match, each with the index of its last matching line.
     fn find(&self, lines: &[String]) -> Vec<(&'static Symptom, usize)> {
         let last_line = |pattern: &Regex| lines.iter().rposition(|line| pattern.is_match(line));
         self.0.iter().filter_map(|(symptom, pattern)| Some((*symptom, last_line(pattern)?))).collect()
@@ -173,9 +173,9 @@ impl Complaint {
             order.extend(wanted.map(|(index, _)| *index));
         };
 
-        // Each call adds a tier of findings, and a finding counts at its first place. First come the current
-        // problems that can cause this symptom, then past failures that confirm it, and then the other faults
-        // and notes.
+        // Each call adds a tier of findings. A finding in several tiers keeps its first position. First come
+        // the current problems that can cause this symptom, then past failures that confirm it, and then the
+        // other faults and notes.
         let in_reading_order =
             Vec::from_iter(findings.reading_order.iter().map(|index| (*index, &findings.findings[*index])));
         append(&confirming, &|it| is_problem(it) && it.incident.is_none());
@@ -215,8 +215,8 @@ impl Complaint {
             .any(|finding| self.is_confirmed_by(finding))
     }
 
-    /// Whether the finding's incident, which stops writes, can give this symptom. Any can make a write time
-    /// out, but a partition without a leader never responds with NOT_ENOUGH_REPLICAS.
+    /// Whether the finding's incident, which stops writes, can cause this symptom. Any such incident can make
+    /// a write time out, but a partition without a leader never responds with NOT_ENOUGH_REPLICAS.
     fn may_follow_from(&self, finding: &Finding, findings: &Findings) -> bool {
         let Symptom { codes, steps, .. } = self.symptom();
         let mut effects =
@@ -258,7 +258,7 @@ impl Complaint {
         self.symptoms.iter().take(count).enumerate().find_map(|(index, it)| Some((index, it.rank(finding)?)))
     }
 
-    /// Whether a finding in this step could confirm it.
+    /// Whether a finding in this step could confirm the complaint.
     pub fn concerns(&self, step: Stage) -> bool {
         let Symptom { codes, steps, .. } = self.symptom();
         steps.contains(&step) || codes.iter().any(|code| code.entry().step == step)
@@ -266,7 +266,7 @@ impl Complaint {
 }
 
 /// Returns the symptoms of the errors in `lines`, the most specific first, each with the index of its last
-/// line.
+/// matching line.
 ///
 /// Error codes are found first and taken out of their line, so that no pattern misreads a code's text.
 fn find_errors(lines: &[String]) -> Vec<(&'static Symptom, usize)> {
@@ -299,7 +299,7 @@ fn find_errors(lines: &[String]) -> Vec<(&'static Symptom, usize)> {
 }
 
 /// Whether the finding is the verdict, whose code is `cause`. A user who may not describe the subject gets
-/// the verdict `not_checked`, and its own denial as the finding.
+/// the verdict `not_checked`, and a finding that reports the denial.
 fn is_verdict(finding: &Finding, cause: Option<&str>) -> bool {
     let is_own_denial = cause == Some("not_checked") && finding.known_code() == Some(Code::AccessDenied);
     cause == Some(&finding.code) || is_own_denial

@@ -1,4 +1,4 @@
-//! Finds the topic or the group in a client's message. Only such a name leaves this machine.
+//! Finds the topic or group that a client's message names. No other part of the text is sent to the cluster.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,5 @@
 //! The table of symptoms: how each is recognized, which findings confirm it, and its usual causes. If a text
-//! matches several, the earlier one counts, so the specific come first.
+//! matches several symptoms, the earlier entry wins, so the specific ones come first.
 //!
 //! The patterns match lines that are reduced to words in lower case. `NOT` stands for any negation, such as
 //! "never" or "doesnt".
@@ -65,7 +65,7 @@ pub(super) static SYMPTOMS: &[Symptom] = &[
             ErrorCode::UnsupportedSaslMechanism,
             ErrorCode::IllegalSaslState,
         ],
-        // Java's SslAuthenticationException is no failed login.
+        // Java's SslAuthenticationException is not a failed login, so it must not match here.
         errors: "sasl ?authentication|authentication (?:failed|failure|error)|\
                  (?:^|errors )authentication exception|illegal sasl state|\
                  unsupported sasl mechanism|during sasl handshake|jaas configuration",

@@ -1,4 +1,4 @@
-//! What holds for a classic group after each step of a rebalance. Debug builds check it.
+//! The invariants that hold for a classic group after each step of a rebalance. Debug builds check them.
 //!
 //! A violation would leave a request without a response, or a rebalance without an end. A loaded group is
 //! Empty or Stable and has no requests, so these rules hold whatever its record contains.

@@ -144,7 +144,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Handles the request of a known member. It rebalances unless the member has merely lost a response.
+    /// Handles a known member's request. The group rebalances unless the member has only lost a response.
     fn rejoin(
         &mut self,
         op: &mut Operation,

@@ -1,5 +1,5 @@
-//! The phases and timers of a classic rebalance. The request handlers start one whenever a member joins,
-//! changes or leaves.
+//! The phases and timers of a classic rebalance. The request handlers start a rebalance whenever a member
+//! joins, changes or leaves.
 //!
 //! ```text
 //!         a member joins                         all have joined,
@@ -11,7 +11,7 @@
 //!
 //! In the join phase, heartbeats fail with REBALANCE_IN_PROGRESS, which makes each member send JoinGroup.
 //! These requests are *parked*: they get no response until the phase ends and a new generation begins. In the
-//! sync phase, SyncGroup requests are parked until the leader's brings the assignment (`requests.rs`).
+//! sync phase, SyncGroup requests are parked until the leader sends the assignment (`requests.rs`).
 //!
 //! Neither phase is stored. A new coordinator continues from the last Stable or Empty generation.
 
@@ -31,7 +31,7 @@ use crate::operation::Operation;
 const MIN_EXTENSION: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {
-    /// Starts the sessions of a loaded or downgraded group, and a rebalance if it cannot go on as it is.
+    /// Starts the sessions of a loaded or downgraded group, and rebalances if it is too large or leaderless.
     pub(crate) fn activate(&mut self, op: &mut Operation) {
         for member in self.members.values_mut() {
             member.renew(op);
@@ -68,8 +68,8 @@ impl ClassicGroup {
         // The assignment that the parked SyncGroup requests wait for would already be outdated.
         self.fail_syncs(op, ErrorCode::RebalanceInProgress);
 
-        // The instances of an application tend to start together. The first waits for the others, so that
-        // they do not cause one rebalance each (KIP-134).
+        // The instances of an application tend to start together. The first member waits for the others, so
+        // that they do not cause one rebalance each (KIP-134).
         let timeout = self.rebalance_timeout();
         let delay = op.config.initial_rebalance_delay;
         if self.state == GroupState::Empty && !delay.is_zero() {

@@ -1,8 +1,8 @@
 //! SyncGroup, Heartbeat, LeaveGroup, and the fencing of offset commits, for a classic group.
 //!
 //! A rebalance has a join phase (PreparingRebalance), whose end raises the generation, and a sync phase
-//! (CompletingRebalance). In the latter, each member asks for its assignment with SyncGroup. The request is
-//! *parked*, without a response, until the leader's own SyncGroup brings the assignments of all.
+//! (CompletingRebalance). In the sync phase, each member asks for its assignment with SyncGroup. The request
+//! is *parked*, without a response, until the leader's own SyncGroup brings all assignments.
 
 use std::collections::BTreeMap;
 use std::mem;

@@ -84,7 +84,7 @@ impl ClassicMember {
     }
 }
 
-/// The wait for more members after the first has joined an Empty group (KIP-134).
+/// The wait for more members after the first member has joined an Empty group (KIP-134).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InitialDelay {
     /// The delay is not extended beyond this.
@@ -146,8 +146,8 @@ fn common_protocols<'a, 'b>(
 }
 
 impl ClassicGroup {
-    /// Rebuilds a stored group. The record has only the elected protocol, so each member supports no other
-    /// until it rejoins.
+    /// Rebuilds a stored group. The record has only the elected protocol, so each member supports only that
+    /// protocol until it rejoins.
     pub(crate) fn from_record(record: GroupMetadata) -> ClassicGroup {
         let elected = record.protocol.clone().unwrap_or_default();
         let load_member = |stored: GroupMember| {
@@ -209,7 +209,7 @@ impl ClassicGroup {
         Ok(value)
     }
 
-    /// Writes the group's record. If that is too large, it fails and writes nothing.
+    /// Writes the group's record. Returns an error and writes nothing if the record is too large.
     pub(crate) fn store(&self, op: &mut Operation) -> Result<(), ErrorCode> {
         let value = self.encode(op)?;
         op.write_encoded(Key::Group(CLASSIC_GROUP), Ok(Some(value)));

@@ -18,7 +18,7 @@ const MAX_ROUNDS: usize = 16;
 pub(super) struct Subscriber<'a> {
     /// The subscribed topics with their partition counts.
     pub(super) topics: BTreeMap<Uuid, i32>,
-    /// Its last target, which may include partitions that it no longer subscribes to.
+    /// The member's last target, which may include partitions that it no longer subscribes to.
     pub(super) previous: &'a Partitions,
 }
 

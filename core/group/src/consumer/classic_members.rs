@@ -1,5 +1,5 @@
-//! Serves the classic protocol to members of a consumer group during a migration. Each one sees its member
-//! epoch as the generation, and is never the leader.
+//! Serves the classic protocol to members of a consumer group during a migration. Each such member sees its
+//! member epoch as the generation, and is never the leader.
 //!
 //! Three requests share the work of one ConsumerGroupHeartbeat, and none waits for another member:
 //!
@@ -73,7 +73,7 @@ impl ConsumerGroup {
         let owned = from_names(&subscription.owned_partitions, op.cx.image);
         self.reconcile(op, &id, Some(&owned), resubscribed);
 
-        // The rebalance timeout starts again, now for the SyncGroup.
+        // Restart the rebalance timeout, which now limits the wait for the member's SyncGroup.
         let member = identify(&mut self.members, &id, None)?;
         member.renew(op);
         member.deadline = None;

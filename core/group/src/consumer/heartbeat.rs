@@ -29,7 +29,7 @@ use crate::session::{holder, identify};
 /// The first version in which a joining client chooses its own member id (KIP-1082).
 const CLIENT_CHOOSES_ID: i16 = 1;
 
-/// The rebalance timeout of a request that leaves it as it is.
+/// The value of `rebalance_timeout_ms` in a request that does not change the timeout.
 const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// Runs the checks that do not depend on the group.
@@ -199,7 +199,7 @@ impl ConsumerGroup {
                 "The consumer group has reached its maximum capacity of {} members.",
                 op.config.consumer_max_size
             ),
-            // What remains is a member whose record could not be stored.
+            // Any other error means that the member's record could not be stored.
             _ => format!(
                 "The subscription exceeds max.message.bytes of the offsets topic ({}).",
                 op.cx.max_batch_bytes
@@ -207,7 +207,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Removes a member, or keeps the assignment of a static one for its return, without a rebalance.
+    /// Handles a leave. `LEAVE` removes the member. `STATIC_LEAVE` keeps the member's assignment for its
+    /// return, and causes no rebalance.
     fn leave_by_heartbeat(&mut self, op: &mut Operation, request: &Request) -> Result<Response, ErrorCode> {
         let member = identify(&mut self.members, &request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch == STATIC_LEAVE {

@@ -1,4 +1,4 @@
-//! What holds for each decision of `reconcile.rs`. Debug builds check it.
+//! The invariants that hold for each decision of `reconcile.rs`. Debug builds check them.
 //!
 //! These rules ensure that no step gives a partition a second owner. They check the steps and not the state,
 //! because an upgraded group may have inherited two owners from the leader of a classic group. Such a

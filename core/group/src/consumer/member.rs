@@ -44,7 +44,7 @@ pub(super) type Held = BTreeMap<Partition, i32>;
 /// A member's progress towards its target assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// The member epoch: that of the last target for which the member had nothing left to revoke.
+    /// The member epoch. It advances to the group's assignment epoch once the member has nothing to revoke.
     pub(super) epoch: i32,
     /// The epoch before the last step, which the client still sends if it has lost the response.
     pub(super) previous_epoch: i32,
@@ -68,7 +68,7 @@ impl Progress {
         self.epoch == epoch && self.revoking.is_empty() && !self.incomplete
     }
 
-    /// The partitions that the member may still be reading, and that no other can be given.
+    /// The partitions that the member may still be reading, and that no other member can be given.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Partition> {
         self.assigned.keys().chain(self.revoking.keys())
     }
@@ -136,7 +136,7 @@ impl Progress {
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) metadata: MemberMetadata,
-    /// Its part of the target assignment, as of the group's assignment epoch.
+    /// The member's part of the target assignment, as of the group's assignment epoch.
     pub(crate) target: Partitions,
     pub(crate) progress: Progress,
     pub(crate) session: Session,
@@ -161,7 +161,7 @@ impl Member {
         self.metadata.subscribed_topic_regex.as_ref().filter(|regex| !regex.is_empty())
     }
 
-    /// Restarts the session timeout. A classic member chooses its own, and the others have the group's.
+    /// Restarts the session timeout. A classic member chooses its own timeout; others use the group's.
     pub(super) fn renew(&mut self, op: &mut Operation) {
         let timeout = match &self.metadata.classic {
             Some(classic) => millis(classic.session_timeout_ms),

@@ -25,7 +25,7 @@ use crate::record::{Key, REGEX};
 /// Compiles an expression in RE2's dialect that must match an entire name. Matching takes linear time.
 ///
 /// # Errors
-/// The expression is invalid or too large.
+/// Returns INVALID_REGULAR_EXPRESSION if the expression is invalid or too large.
 pub fn compile(source: &str) -> Result<Regex, Rejection> {
     let invalid = |problem| (ErrorCode::InvalidRegularExpression, format!("SubscribedTopicRegex {problem}."));
     if source.len() > MAX_REGEX_BYTES {
@@ -38,7 +38,7 @@ pub fn compile(source: &str) -> Result<Regex, Rejection> {
 
     let mut builder = RegexBuilder::new(&format!("^(?:{})$", translation.text));
     builder.size_limit(MAX_COMPILED_REGEX_BYTES).build().map_err(|error| match error {
-        // The message would quote the translation.
+        // Do not use this error's message: it would quote the translation and not the client's text.
         regex::Error::Syntax(_) => invalid(format!("`{source}` is nested too deeply")),
         other => not_valid(&other),
     })

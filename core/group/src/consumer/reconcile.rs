@@ -11,7 +11,8 @@
 //! B sends a heartbeat             3    {0}                     3    {1}
 //! ```
 //!
-//! A member *holds* the partitions that it is assigned or is revoking. What it *owns* is its own report.
+//! A member *holds* the partitions that it is assigned or is revoking. It *owns* those that it reports
+//! having.
 
 use std::collections::BTreeMap;
 

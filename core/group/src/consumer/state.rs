@@ -1,8 +1,8 @@
 //! The membership and the group epoch of a consumer group (KIP-848).
 //!
-//! To rebalance such a group is only to raise its epoch. That happens here, when a member joins, leaves or
-//! expires, and when a subscription or a subscribed topic changes. A heartbeat finds the assignment epoch
-//! behind, and computes each member's *target*: the partitions that it should come to own (`reconcile.rs`).
+//! A rebalance of such a group only raises its epoch. This file does that when a member joins, leaves or
+//! expires, or when a subscription or a subscribed topic changes. A later heartbeat sees that the assignment
+//! epoch is behind, and computes each member's *target*: the partitions that it should own (`reconcile.rs`).
 //!
 //! A *pattern* is a regular expression that members subscribe with, together with the topics that match it.
 

@@ -74,7 +74,7 @@ impl Groups {
     /// Describes a classic group, leaving the group id empty.
     ///
     /// # Errors
-    /// There is no classic group with this id.
+    /// Returns GROUP_ID_NOT_FOUND if there is no classic group with this id.
     pub fn describe_classic(&self, id: &str) -> Result<describe_groups::DescribedGroup, Rejection> {
         match self.group(id) {
             Group::Classic(group) => Ok(group.describe()),
@@ -85,7 +85,7 @@ impl Groups {
     /// Describes a consumer group, leaving the group id empty.
     ///
     /// # Errors
-    /// There is no consumer group with this id.
+    /// Returns GROUP_ID_NOT_FOUND if there is no consumer group with this id.
     pub fn describe_consumer(&self, id: &str) -> Result<consumer_group_describe::DescribedGroup, Rejection> {
         match self.group(id) {
             Group::Consumer(group) => Ok(group.describe(&self.config, &self.image)),
@@ -96,7 +96,7 @@ impl Groups {
     /// Describes a share group, leaving the group id empty.
     ///
     /// # Errors
-    /// There is no share group with this id.
+    /// Returns GROUP_ID_NOT_FOUND if there is no share group with this id.
     pub fn describe_share(&self, id: &str) -> Result<share_group_describe::DescribedGroup, Rejection> {
         match self.group(id) {
             Group::Share(group) => Ok(group.describe(&self.image)),
