@@ -32,8 +32,8 @@ impl Interrupts {
     }
 }
 
-/// Runs `work` on this thread and its tasks on another, so that a blocked output does not stop heartbeats. If
-/// `work` is still running `grace` after a signal, or at a second signal, the process exits.
+/// Runs `work` on this thread and its spawned tasks on another, so that blocked output does not stop the
+/// heartbeats. The process exits if `work` has not finished `grace` after a signal, or at a second signal.
 pub fn run_member<T>(grace: Duration, work: impl AsyncFnOnce(Interrupts) -> T) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let result = runtime.block_on(async {

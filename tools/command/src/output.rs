@@ -1,6 +1,6 @@
 //! Writes to standard output and standard error. A closed pipe is not an error.
 //!
-//! Control characters are escaped here, because messages quote names and values that others chose.
+//! Control characters are escaped here, because messages quote untrusted names and values.
 
 use std::io::{self, Write};
 

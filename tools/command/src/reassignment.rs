@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::connect::describe_permitted;
 
-/// The broker configs that limit sending and fetching.
+/// The broker configs that limit the replication rate as a leader and as a follower.
 pub const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 /// The topic configs that list the replicas to which [`RATE_KEYS`] apply.
 pub const REPLICA_KEYS: [&str; 2] =
@@ -64,7 +64,7 @@ impl Plan {
     /// Returns the target replicas.
     ///
     /// # Errors
-    /// The plan is empty, has duplicates or has an unknown version.
+    /// Returns an error if the plan or a replica list is empty or has duplicates, or the version is unknown.
     pub fn targets(&self) -> Result<Assignment, PlanError> {
         if let Some(version) = self.version.filter(|version| *version != 1) {
             return Err(PlanError::Version(version));
@@ -105,7 +105,7 @@ pub fn topics(assignment: &Assignment) -> Vec<String> {
 /// Returns the replicas of all partitions of these topics. Unknown topics are omitted.
 ///
 /// # Errors
-/// The request fails.
+/// Returns an error if the topics cannot be described.
 pub async fn current_assignment(admin: &Admin, topics: &[String]) -> Result<Assignment, Error> {
     let partitions = describe_permitted(admin, topics).await?.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |(index, it)| ((topic.name.clone(), index), it.replicas))
@@ -116,7 +116,7 @@ pub async fn current_assignment(admin: &Admin, topics: &[String]) -> Result<Assi
 /// Returns the unfenced brokers and their racks.
 ///
 /// # Errors
-/// The request fails.
+/// Returns an error if the cluster cannot be described.
 pub async fn live_brokers(admin: &Admin) -> Result<BTreeMap<BrokerId, Option<String>>, Error> {
     let nodes = admin.describe_cluster().await?.nodes.into_iter();
     Ok(nodes.filter(|(_, node)| node.fenced != Some(true)).map(|(id, node)| (id, node.broker.rack)).collect())
@@ -137,7 +137,7 @@ pub struct ThrottledReplicas {
 /// being added fetch it, and go in the follower list.
 ///
 /// # Errors
-/// The request fails.
+/// Returns an error if the topics cannot be described.
 pub async fn throttled_replicas(
     admin: &Admin,
     targets: &Assignment,
@@ -166,7 +166,7 @@ pub async fn throttled_replicas(
 /// Throttles the moves to `targets` and those in progress. Brokers that are down are skipped.
 ///
 /// # Errors
-/// A request fails. Some throttles may have been set.
+/// Returns an error if a request fails. Some throttles may have been set by then.
 pub async fn set_throttles(admin: &Admin, targets: &Assignment, bytes_per_second: u64) -> Result<(), Error> {
     let moves = admin.list_reassignments(None).await?;
     let ThrottledReplicas { lists, brokers } = throttled_replicas(admin, targets, moves).await?;
@@ -185,7 +185,7 @@ pub async fn set_throttles(admin: &Admin, targets: &Assignment, bytes_per_second
 /// Removes the throttles from all live brokers, and from the named topics that exist. Returns the brokers.
 ///
 /// # Errors
-/// A request fails. Some throttles may remain.
+/// Returns an error if a request fails. Some throttles may then remain.
 pub async fn clear_throttles(admin: &Admin, names: &[String]) -> Result<Vec<BrokerId>, Error> {
     let unset = |key: &str| (key.to_owned(), ConfigChange::Unset);
     for topic in topics(&current_assignment(admin, names).await?) {

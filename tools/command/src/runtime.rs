@@ -1,4 +1,4 @@
-//! The runtime of a command.
+//! Runs an async command on a single-threaded tokio runtime.
 
 use std::future::Future;
 

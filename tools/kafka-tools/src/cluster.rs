@@ -103,7 +103,7 @@ fn run(parsed: &Parsed, id: Option<BrokerId>) -> Result<(), Stop> {
     })
 }
 
-/// Converts the failure of the named admin call to Java's `ExecutionException` with its cause.
+/// Returns a function that converts the error of an admin call to Java's `ExecutionException` and its cause.
 fn failed(call: &'static str) -> impl Fn(Error) -> Stop {
     move |error| {
         let cause = Exception::of_call(call, &error);

@@ -62,7 +62,7 @@ const TYPES: &[(&str, &str, Option<&str>)] = &[
     ("groups", "group", None),
 ];
 const TYPE_NAMES: &str = "broker-loggers, topics, clients, users, brokers, ips, client-metrics, groups";
-/// Types whose defaults can be changed.
+/// The entity types whose defaults can be changed.
 const WITH_DEFAULTS: &[&str] = &["users", "clients", "brokers", "ips"];
 
 /// The entity selected on the command line.
@@ -470,7 +470,7 @@ fn line(entry: &ConfigEntry) -> String {
     )
 }
 
-/// Kafka's name of a source.
+/// Returns Kafka's name for the source of a config value.
 fn source(source: ConfigSource) -> &'static str {
     match source {
         ConfigSource::Topic => "DYNAMIC_TOPIC_CONFIG",

@@ -62,7 +62,7 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     result
 }
 
-/// Reads a JSON file's text. The message is Kafka's, with the cause unless the file is simply missing.
+/// Reads a text file. The error has Kafka's message, followed by the cause unless the file is simply missing.
 pub(crate) fn read_file(path: &str) -> Result<String, Exception> {
     read_text(path).map_err(|error| {
         let cause =
@@ -85,7 +85,7 @@ pub(crate) fn properties(path: &str) -> Result<Vec<(String, String)>, Exception>
     Ok(parse(&text).into_iter().map(|(_, key, value)| (key, value)).collect())
 }
 
-/// Validates addresses as the Java client does and returns those that resolve. At least one must.
+/// Validates addresses as the Java client does, and returns those that resolve. Fails if none resolves.
 pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, SettingsError> {
     let all: Vec<&str> = servers.split(',').map(str::trim).collect();
     if servers.is_empty() {
@@ -98,7 +98,7 @@ pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, SettingsErro
     let mut resolvable = Vec::new();
     for server in all {
         if host_and_port(server)?.to_socket_addrs().is_ok_and(|mut addresses| addresses.next().is_some()) {
-            // A secure scheme stays, so that the client can check it against `security.protocol`.
+            // Keep a scheme such as `SSL://`, so that the client can check it against `security.protocol`.
             let has_secure_scheme = server.contains("SSL://") || server.starts_with("SASL_");
             let address = if has_secure_scheme { server } else { bare_address(server) };
             resolvable.push(address.to_owned());

@@ -1,5 +1,5 @@
-//! `kafka-console-consumer.sh`. Without a group id it assigns the partitions itself, where Kafka's tool
-//! would create a temporary group.
+//! `kafka-console-consumer.sh`: prints the records of one or more topics. Without a group id, it assigns the
+//! partitions itself, whereas Kafka's tool creates a temporary group.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -69,7 +69,7 @@ pub(crate) fn limit(args: &ParsedOptions, option: &str) -> Result<Option<u64>, E
     Ok(args.number::<i64>(option)?.and_then(|limit| u64::try_from(limit).ok()))
 }
 
-/// Returns the group on which `--group` and the settings agree.
+/// Returns the group id from `--group` or the `group.id` setting. Fails if they name different groups.
 pub(crate) fn group_id(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Option<String>, Stop> {
     let mut groups = args.values("group");
     groups.extend(settings.iter().filter(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
@@ -84,7 +84,7 @@ pub(crate) fn group_id(args: &ParsedOptions, settings: &[(String, String)]) -> R
     Ok(groups.pop().map(str::to_owned))
 }
 
-/// Prints the last lines of a console consumer. It exits with `code`, unless an unreadable record stopped it.
+/// Prints a console consumer's summary. The exit code is 1 after an unreadable record, and otherwise `code`.
 pub(crate) fn report_end(
     args: &ParsedOptions,
     count: u64,
@@ -205,8 +205,7 @@ fn complete_settings(
     start: Start,
 ) -> Result<Vec<(String, String)>, Exception> {
     let mut imposed = Vec::from_iter(group.map(|group| ("group.id".to_owned(), group.to_owned())));
-    // With `--from-beginning`, also restart at the log start if retention deletes records that are still
-    // unread.
+    // With `--from-beginning`, also restart at the log start if retention deletes unread records.
     if args.has("from-beginning") {
         imposed.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
     }
@@ -260,7 +259,7 @@ fn start(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Start, S
     }
 }
 
-/// The time that a policy such as `by_duration:PT1H` starts at (KIP-1106).
+/// Returns the time at which an `auto.offset.reset` policy such as `by_duration:PT1H` starts (KIP-1106).
 fn by_duration(policy: &str) -> Option<WallMs> {
     let span: Span = policy.strip_prefix("by_duration:")?.parse().ok()?;
     let age = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
@@ -277,6 +276,7 @@ async fn assign_partitions(admin: &Admin, positions: &Positions, subscription: &
     };
     // The next poll retries.
     let Ok(found) = found else { return false };
+
     let assigned = positions.assigned();
     let mut found_any = false;
     for topic in &found {
@@ -301,6 +301,7 @@ async fn read_assigned(client: &Client, printer: &mut Printer<'_>) -> Result<(),
     }
     let mut consumer = builder.start();
     let positions = consumer.positions();
+
     let discovery = async {
         let mut found_any = false;
         while subscription.partition.is_none() {
@@ -328,6 +329,7 @@ async fn read_in_group(client: &Client, printer: &mut Printer<'_>) -> Result<(),
     let mut consumer = subscribed
         .map_err(|error| Exception::of_call("subscribe", &error))
         .inspect_err(|_| printer.exit_code = 1)?;
+
     let flush_each = true;
     let printed = printer.print(&mut consumer, GroupConsumer::timestamp_type, flush_each).await;
     // Seek back, so that closing does not commit a record that was not printed.
@@ -354,8 +356,8 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    /// Prints until a limit is reached, and returns the record that could not be printed, if any. A member
-    /// of a group flushes each record, because the next poll allows it to be committed.
+    /// Prints records until a limit is reached. If writing to standard output fails, returns the unwritten
+    /// record. A group member sets `flush_each`, because the next poll allows the record to be committed.
     async fn print<S: Stream<Item = Result<ConsumerRecord, Error>> + Unpin>(
         &mut self,
         records: &mut S,

@@ -53,7 +53,7 @@ const OPTIONS: &[Opt] = &[
     value("topic", "String: topic", "REQUIRED: the topic to write to."),
 ];
 
-/// Each option with its producer config and the tool's default.
+/// Each entry is a command-line option, the producer config that it sets, and the tool's default.
 const SETTINGS: &[(&str, &str, &str)] = &[
     ("max-partition-memory-bytes", "batch.size", "16384"),
     ("batch-size", "batch.size", "16384"),
@@ -70,7 +70,7 @@ const SETTINGS: &[(&str, &str, &str)] = &[
 const READER: &str = "org.apache.kafka.tools.LineMessageReader";
 /// Reading pauses while this many deliveries are pending. The default `buffer.memory` normally fills first.
 const MAX_PENDING: usize = 1 << 20;
-/// How long buffered records may take after a signal: the default `delivery.timeout.ms`.
+/// How long flushing may take after a signal. It equals the default `delivery.timeout.ms`.
 pub(crate) const FLUSH_GRACE: Duration = Duration::from_secs(120);
 
 /// Runs the tool and returns its exit code.
@@ -90,7 +90,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
     finish(&args, result)
 }
 
-/// Returns the values of an option or of its deprecated name, which prints a warning.
+/// Returns the values of `--new` or of its deprecated name `--old`. Prints a warning if `--old` is used.
 fn renamed<'a>(args: &'a ParsedOptions, new: &str, old: &str) -> Result<Vec<&'a str>, Stop> {
     if args.has(new) && args.has(old) {
         return Err(Stop::Usage(format!("Options --{new} and --{old} cannot be specified together.")));
@@ -364,7 +364,7 @@ async fn send(
     result
 }
 
-/// Prints a record's failure and explains a timeout at once, because the input may never end.
+/// Prints a record's failure. The cause is printed now instead of at exit, because the input may never end.
 async fn report(exception: Exception, failure: Failure) {
     err(exception);
     // Ask the cluster for the cause of every failure except a refusal, such as NOT_ENOUGH_REPLICAS, whose

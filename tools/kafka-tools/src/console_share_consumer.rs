@@ -119,8 +119,8 @@ struct Printer {
 }
 
 impl Printer {
-    /// Prints until a limit is reached or a record is unreadable, and returns that record's error. The
-    /// records that remain unacknowledged are released when the consumer closes.
+    /// Prints records until a limit is reached. Stops early at an unreadable record, and returns its error.
+    /// Records that remain unacknowledged are released when the consumer closes.
     async fn print(
         &mut self,
         consumer: &mut ShareConsumer,

@@ -99,7 +99,7 @@ async fn delete(client: &Client, deletion: &Deletion, deadline: Instant) -> Resu
     const DELETION: &str = "deleteRecords(api=DELETE_RECORDS)";
     let Deletion { topic, partition, offset } = deletion;
 
-    // Once a request may have arrived, the error must not suggest that nothing was deleted.
+    // Once a request may have reached the broker, the error must not suggest that nothing was deleted.
     let mut was_sent = false;
     let attempts = async {
         loop {

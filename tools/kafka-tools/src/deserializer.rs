@@ -150,8 +150,7 @@ fn scalar_text(scalar: Scalar, bytes: &[u8]) -> Result<String, Exception> {
         Ok(ScalarValue::Integer(number)) => Ok(number.to_string()),
         Ok(ScalarValue::Float(number)) => Ok(decimal(number)),
         Ok(ScalarValue::Double(number)) => Ok(decimal(number)),
-        // minikafka's codec accepts several forms of UUID, but Kafka's deserializer accepts only the text
-        // form.
+        // minikafka's codec accepts several forms of UUID, but Kafka's deserializer only the text form.
         Ok(uuid) if bytes.len() == UUID_BYTES => Ok(uuid.to_string()),
         Err(ScalarError::Size { expected, .. }) => Err(match scalar {
             Scalar::Short => wrong_size("Short", expected),

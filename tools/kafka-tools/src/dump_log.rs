@@ -90,8 +90,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Converts an error to Java's exception. For a missing file of the metadata log, it also prints where to
-/// look.
+/// Converts an error to Java's exception. If a file of the metadata log is missing, prints where that log is.
 fn failed(file: &str, error: &DumpError) -> Exception {
     match error {
         DumpError::Missing { path } => {

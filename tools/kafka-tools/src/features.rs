@@ -65,8 +65,8 @@ const LATEST_PRODUCTION: i16 = 33;
 /// last of [`VERSIONS`] with that prefix, here `4.0-IV3`.
 const RELEASES: &[(&str, i16)] = &[("3.7", 19), ("4.5", 34)];
 
-/// Kafka's other features. Each pair is a level, and the metadata version from which that level is the
-/// default.
+/// The features other than `metadata.version`. In each pair `(level, since)`, `level` is the feature's
+/// default from metadata version `since` on.
 const DEFAULT_LEVELS: &[(&str, &[(i16, i16)])] = &[
     ("kraft.version", &[(1, 21)]),
     ("transaction.version", &[(2, 24)]),

@@ -117,8 +117,7 @@ fn json(types: &[RecordType], record: &ConsumerRecord) -> Result<String, Unreada
     }
 }
 
-/// Which columns `DefaultMessageFormatter` prints, and how. A column whose deserializer is `None` is left
-/// out.
+/// Which columns `DefaultMessageFormatter` prints, and how. A column without a deserializer is left out.
 #[derive(Debug)]
 pub(crate) struct Line {
     timestamp: bool,

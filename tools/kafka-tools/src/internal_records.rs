@@ -7,7 +7,7 @@ use minikafka_codec::internal::{CLASSIC_GROUP, FieldValue, REGEX, RecordType, St
 use minikafka_wire::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
 use minikafka_wire::{WireError, embedded};
 
-/// Kafka's two tools print the same record differently.
+/// Which of Kafka's tools to imitate. The console consumer and `kafka-dump-log.sh` print different JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     /// As in the console consumer's formatters: types and versions are numbers, and bytes are base64.
@@ -47,8 +47,7 @@ struct Printer {
     /// The number of the record's type, which is the first field of its key.
     record_type: i16,
     style: Style,
-    /// Whether to decode subscriptions and assignments. It is set on reaching the group's `ProtocolType`
-    /// field.
+    /// Whether to decode subscriptions and assignments. The group's `ProtocolType` field decides this.
     decodes_members: bool,
 }
 
@@ -104,8 +103,7 @@ impl Printer {
         }
     }
 
-    /// Formats a field of bytes: as a decoded subscription or assignment if possible, and otherwise as
-    /// base64.
+    /// Formats bytes as a decoded subscription or assignment if possible, and otherwise as base64.
     fn bytes(&mut self, name: &str, bytes: &Bytes) -> String {
         let table = [Subscription::TABLE, Assignment::TABLE].into_iter().find(|table| table.name == name);
         if self.decodes_members

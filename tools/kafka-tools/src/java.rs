@@ -69,7 +69,7 @@ impl Exception {
         Exception { class: class.into(), message: None }
     }
 
-    /// `java.lang.IllegalArgumentException`.
+    /// Creates a `java.lang.IllegalArgumentException`.
     pub(crate) fn illegal_argument(message: impl Into<String>) -> Exception {
         Exception::new("java.lang.IllegalArgumentException", message)
     }
@@ -96,7 +96,7 @@ impl Exception {
         Exception::kafka(&error.code.exception_class(), message)
     }
 
-    /// Converts the failure of the named admin call.
+    /// Returns the exception that Java's client throws for `error`. `call` names the call in a timeout.
     pub(crate) fn of_call(call: &str, error: &Error) -> Exception {
         match error {
             Error::Broker { error, .. } if error.code == ErrorCode::BrokerNotAvailable => no_node(call),
@@ -227,7 +227,7 @@ pub(crate) fn uuid(text: &str) -> Result<Uuid, Exception> {
     Ok(Uuid(u128::from_be_bytes(bytes)))
 }
 
-/// Kafka's `Uuid.randomUuid`, whose text never starts with a dash.
+/// Generates a UUID like Kafka's `Uuid.randomUuid`: its text never starts with a dash.
 pub(crate) fn random_uuid() -> Uuid {
     std::iter::repeat_with(rand::random).find_map(Uuid::from_random).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use minikafka_command::BOOTSTRAP;
 use crate::tool::err;
 use crate::{configs, leader_election, topics};
 
-/// The variable that supplies the default of `--bootstrap-server`.
+/// The environment variable that supplies the default of `--bootstrap-server`.
 const VARIABLE: &str = "MINIKAFKA_BOOTSTRAP";
 
 /// Runs the tool and returns its exit code.

@@ -170,8 +170,8 @@ fn partition_name((topic, partition): &TopicPartition) -> String {
     format!("{topic}-{partition}")
 }
 
-/// Prints the partitions by result, and fails if any election failed. `requested` is `None` for all
-/// partitions.
+/// Prints the partitions grouped by result, and fails if any election failed. `requested` is `None` with
+/// `--all-topic-partitions`.
 fn print_results(election: &str, requested: Option<&[TopicPartition]>, results: Results) -> Result<(), Stop> {
     let mut elected = Vec::new();
     let mut not_needed = Vec::new();

@@ -71,7 +71,7 @@ fn list(ids: &BTreeSet<i32>) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<String>>().join(",")
 }
 
-/// The brokers of `--broker-list`, which must all be live, or else every live broker.
+/// Returns the brokers of `--broker-list`, or else every live broker. Fails if a listed broker is not live.
 async fn selected_brokers(args: &ParsedOptions, admin: &Admin) -> Result<BTreeSet<i32>, Stop> {
     let cluster = admin.describe_cluster().await;
     let cluster = cluster.map_err(|error| Exception::of_call("listNodes", &error).in_a_future())?;

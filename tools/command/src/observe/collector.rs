@@ -32,12 +32,12 @@ const MAX_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Collector {
     pub(super) cluster: ObservedCluster,
     pub(super) links: Links,
-    /// Whether each sample requests the metadata of all topics, and not only of those that it knows by name.
+    /// Whether each sample requests the metadata of all topics, instead of naming the topics that it needs.
     pub(super) lists_topics: bool,
     /// Whether each sample reads the consumer groups and their committed offsets.
     pub(super) samples_groups: bool,
-    /// Whether the collector runs to explain why a command failed, and not at the user's request. It then
-    /// skips the reads from ZooKeeper, because commands may fail on many machines at once.
+    /// Whether the collector was started to explain a failed command, rather than by the user. It then sends
+    /// no request that needs ZooKeeper (see `read_from_zookeeper`).
     pub(super) is_after_failure: bool,
     /// The internal topics that exist, or `None` if they have not been listed. They are listed only for Kafka
     /// before 2.8, which creates a missing internal topic when a Metadata request names it.
@@ -51,7 +51,7 @@ pub(super) struct Collector {
     started: Instant,
     /// The end of the last sample, whether it succeeded or failed.
     last_attempt: Instant,
-    /// The time allowed for each sample, and again for the look-ups that follow it.
+    /// The time allowed for each sample. The look-ups that follow a sample get the same time again.
     budget: Duration,
     /// Tells all links when the current budget ends.
     deadline: watch::Sender<Instant>,

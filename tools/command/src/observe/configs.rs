@@ -105,7 +105,7 @@ impl Collector {
         );
         let responding = self.links.responding();
         requests.retain(|(id, _)| responding.contains(id));
-        // Query the brokers that lead nothing too, because a failed directory may be why they do not.
+        // Also query the brokers that lead nothing: a failed directory may have cost them their leadership.
         for id in responding {
             if requests.iter().all(|(asked, _)| *asked != id) {
                 requests.push((id, DescribeLogDirsRequest { topics: Some(Vec::new()) }));

@@ -1,4 +1,4 @@
-//! Samples the members and the offsets of consumer groups. It has three steps:
+//! Samples the members and the offsets of consumer groups, in three steps:
 //!
 //! 1. ListGroups on each broker finds the groups and their coordinators, which are cached in the collector's
 //!    `directory`. FindCoordinator is not used, because it creates the offsets topic if that is missing.
@@ -123,8 +123,8 @@ impl Collector {
         };
         let mut classic = of_type(GroupType::Classic);
         let consumer = of_type(GroupType::Consumer);
-        // A group that no broker lists is missing, or hidden by ACLs. Only its coordinator can tell which, so
-        // send the request to every broker.
+        // A group that no broker lists is either missing or hidden by ACLs. Only its coordinator can tell
+        // which, and the coordinator is unknown, so send the request to every broker.
         if let Subject::Group(id) = &self.cluster.subject
             && directory.coordinators.is_empty()
             && directory.skipped.is_empty()
@@ -168,8 +168,8 @@ impl Collector {
         samples
     }
 
-    /// Records an error about one group. A denial skips the group. After any other error, the groups are
-    /// listed again, because the coordinator may have changed.
+    /// Records an error about one group. A group that ACLs deny is left out of later samples. After any other
+    /// error, the groups are listed again, because the coordinator may have changed.
     fn record_group_error(&mut self, broker: BrokerId, id: String, code: ErrorCode) {
         match code {
             ErrorCode::GroupAuthorizationFailed => {

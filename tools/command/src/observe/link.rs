@@ -1,5 +1,5 @@
-//! A connection to one broker. It accepts only read-only requests, negotiates their versions and obeys
-//! throttles.
+//! A *link* is a connection to one broker. It sends only read-only requests, negotiates their versions and
+//! obeys throttles.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -171,7 +171,7 @@ impl Link {
         self.offered.contains_key(&LEADER_AND_ISR)
     }
 
-    /// Connects again, and returns whether that has worked in time.
+    /// Reconnects, waiting at most `limit`. Returns whether the link is open afterwards.
     pub(super) async fn reopen(&mut self, limit: Duration) -> bool {
         if let Ok(Ok(link)) = timeout(limit, self.dialer.open(&self.address)).await {
             *self = link;
@@ -179,9 +179,8 @@ impl Link {
         self.is_open()
     }
 
-    /// Sends a request, and waits up to `limit` for the response. Reconnects and repeats it once if the
-    /// broker has closed the connection, as it does after a login expires (KIP-368), after long idleness, or
-    /// in a restart.
+    /// Sends a request, and waits up to `limit` for the response. If the connection is broken, reconnects and
+    /// retries once. Brokers close a connection when it is idle, its login expires (KIP-368) or they restart.
     pub(super) async fn send<R: ReadRequest>(
         &mut self,
         request: &R,

@@ -64,8 +64,8 @@ impl Slot {
         self.link.as_ref().ok().filter(|link| link.is_open())
     }
 
-    /// Whether to start connecting. An address that leads to another broker is not tried again. Neither is a
-    /// failed login, because that may lock the account.
+    /// Whether to start connecting. An address that leads to another broker is not tried again. A failed
+    /// login is not retried either, because repeated failures may lock the account.
     fn needs_attempt(&self) -> bool {
         let is_final = matches!(
             self.link,
@@ -150,8 +150,8 @@ impl Links {
         }
     }
 
-    /// Sends ApiVersions to each broker, which closes the connections that no longer work. Returns the
-    /// highest metadata offset. A KRaft broker reports that offset as the epoch of its finalized features.
+    /// Sends ApiVersions to each broker, and closes the links on which the request fails. Returns the highest
+    /// metadata offset, which a KRaft broker reports as the epoch of its finalized features.
     pub(super) async fn ping(&mut self) -> Option<i64> {
         let request = &api_versions_request();
         if self.responding().is_empty() {

@@ -68,9 +68,9 @@ impl Collector {
         Ok(response.topics)
     }
 
-    /// Removes from `wanted` the internal topics that a Metadata request would create. Before 2.8, which
-    /// added DescribeCluster, Kafka creates a missing internal topic that is named, even if the request
-    /// forbids that.
+    /// Removes from `wanted` the internal topics that a Metadata request would create. Kafka before 2.8
+    /// creates a missing internal topic when a request names it, even if the request forbids topic creation.
+    /// Such brokers are recognized by their lack of DescribeCluster.
     async fn remove_missing_internal_topics(&mut self, wanted: &mut BTreeSet<String>) -> Outcome {
         let is_internal = |name: &String| name == OFFSETS_TOPIC || name == TRANSACTION_TOPIC;
         if self.links.all_offer(ApiKey::DescribeCluster, 0) || !wanted.iter().any(is_internal) {
@@ -123,7 +123,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Adds the new metadata of its partitions to what the earlier samples have recorded in `topic`.
+    /// Adds the latest metadata of the partitions to `topic`, which holds the earlier samples, and stores it.
     fn record_topic(&mut self, mut topic: ObservedTopic, name: String, partitions: Vec<MetadataPartition>) {
         let now = self.now();
         // A topic that was deleted and created again may have fewer partitions.
@@ -144,7 +144,7 @@ impl Collector {
         self.cluster.topics.insert(name, topic);
     }
 
-    /// Records a topic's error. Unless the topic is simply missing, that is also a denial or a gap.
+    /// Records a topic's error. Unless the topic is simply missing, also records a denial or a gap.
     fn record_topic_error(&mut self, name: &str, code: ErrorCode) {
         self.cluster.topic_errors.insert(name.to_owned(), code);
         if !self.cluster.lacks_topic(name) {
@@ -175,7 +175,7 @@ impl Collector {
         }
 
         // Request a topic named `*`. No real topic can have that name, so only an ACL for all topics covers
-        // it, and a denial shows that the user lacks such an ACL.
+        // it. A denial therefore shows that the user lacks such an ACL.
         let probed = self.metadata(Some(&[WILDCARD.to_owned()])).await.unwrap_or_default();
         if probed.iter().any(|it| error(it.error_code) == Some(ErrorCode::TopicAuthorizationFailed)) {
             self.cluster.hides_topics = true;

@@ -6,8 +6,9 @@
 //! *watch*. After the watch, details such as reassignments, transactions and disk usage are read once. This
 //! module only collects: `minikafka_explain::observed` draws all conclusions.
 //!
-//! It is meant to be safe on production clusters. Only read-only requests (`ReadRequest`) can be sent. Except
-//! for DescribeQuorum, each broker has one request in flight at a time, and a denied request is not repeated.
+//! Collecting is meant to be safe in production. Only read-only requests (`ReadRequest`) can be sent. Each
+//! broker has one request in flight at a time, and a denied request is not repeated. DescribeQuorum is exempt
+//! from those two limits (see `quorum.rs`).
 
 mod collector;
 mod configs;
@@ -35,7 +36,7 @@ use crate::diagnostics::Brokers;
 use crate::failure::{Failure, Outcome};
 use collector::Collector;
 
-/// Setting this to `protocol` treats a minikafka cluster like any other.
+/// Setting this to `protocol` makes `explain` use only standard Kafka requests, even on minikafka.
 const EVIDENCE_VARIABLE: &str = "MINIKAFKA_EXPLAIN_EVIDENCE";
 /// The minimum wait for connections and for the controllers, however short the watch is.
 const MIN_WAIT: Duration = Duration::from_secs(2);
@@ -63,7 +64,7 @@ pub fn parse_query(params: &[(&str, String)]) -> Outcome<Query> {
     Query::parse(&params.collect()).map_err(Failure::usage)
 }
 
-/// The state of a watch, before each further sample.
+/// The state of a watch. It is reported to the caller before each further sample.
 #[derive(Debug, Clone, Copy)]
 pub struct Progress {
     pub elapsed: Duration,
@@ -110,8 +111,8 @@ impl Brokers {
             collector.read_permissions().await;
             collector.sample().await?;
             collector.read_configs().await;
-            // A topic's settings can make some replicas observers, which changes how its metadata is read.
-            // The first sample was taken without the settings, so take another.
+            // A topic's settings can make some replicas Confluent observers, which stay outside the ISR.
+            // The first sample interpreted the metadata without those settings, so take another.
             if collector.cluster.has_observers() {
                 collector.sample().await?;
             }
@@ -123,8 +124,7 @@ impl Brokers {
             loop {
                 let question = open_question(&collector.cluster);
                 let limit = match question {
-                    // A broker or the controllers may have just failed, and a few more seconds will confirm
-                    // it.
+                    // A broker or the controllers may have just failed. A few more seconds will tell.
                     Some(_)
                         if elapsed >= limit && !limit.is_zero() && is_about_to_settle(&collector.cluster) =>
                     {

@@ -39,8 +39,8 @@ pub(super) type Samples = BTreeMap<(String, i32), OffsetsSample>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lookup {
     LogStart,
-    /// The log end offset. It is requested with [`DEBUGGING_REPLICA_ID`], because followers also respond to
-    /// that id, and the broker does not mistake the sender for a follower.
+    /// The log end offset. It is requested with [`DEBUGGING_REPLICA_ID`], because followers also answer such
+    /// a request, and the leader does not mistake its sender for a follower.
     LogEnd,
     HighWatermark,
     LastStable,
@@ -165,8 +165,7 @@ impl Collector {
         }
     }
 
-    /// For a query about a topic, reads the age of each partition's first record and of its largest
-    /// timestamp.
+    /// If the query is about a topic, reads the ages of each partition's first and largest timestamps.
     pub(super) async fn read_ages(&mut self) {
         if !matches!(self.cluster.subject, Subject::Topic(_)) {
             return;

@@ -55,13 +55,12 @@ struct Exchange {
 }
 
 impl QuorumPoller {
-    /// Starts another request if possible, and records in `cluster` the responses that have arrived, or the
-    /// silence.
+    /// Starts another request if possible. Records in `cluster` the responses that have arrived or, if there
+    /// are none, since when the quorum has been silent.
     pub(super) async fn poll(&mut self, now: Mono, links: &Links, cluster: &mut ObservedCluster) {
         cluster.quorum.is_unsupported = !links.all_offer(ApiKey::DescribeQuorum, 0);
         // A denied request is normally not repeated. But in Kafka the denial comes from the active
-        // controller, which proves that there is one. So the request is repeated while any broker does not
-        // respond.
+        // controller, and so proves that one exists. Keep asking as long as some broker does not respond.
         let all_respond = cluster.brokers.values().all(ObservedBroker::responds);
         if cluster.quorum.is_unsupported || (cluster.is_denied(QUORUM, None) && all_respond) {
             return cluster.quorum.record_failure();
@@ -162,12 +161,12 @@ impl QuorumPoller {
 }
 
 /// Extracts the voters, and how long ago each node fetched. The timestamps come from the controller's clock,
-/// so the latest of them, which is the controller's own, stands for the present.
+/// so ages are measured from the latest timestamp, which is the controller's own.
 fn sample(state: &PartitionState, cluster: &ObservedCluster) -> QuorumSample {
     let replicas = state.current_voters.iter().chain(&state.observers);
     let mut fetches = Vec::from_iter(replicas.filter(|it| it.last_fetch_timestamp >= 0));
-    // A node that has had several directory ids is listed once for each. Sorting makes its latest fetch the
-    // last to be inserted below, so that one counts.
+    // A node that has had several directory ids is listed once for each. After sorting, its latest fetch is
+    // inserted last below, and overwrites the older ones.
     fetches.sort_by_key(|it| it.last_fetch_timestamp);
     let now = fetches.last().map_or(0, |it| it.last_fetch_timestamp);
     let mut fetched_ms_ago = BTreeMap::new();

@@ -1,5 +1,5 @@
 //! Finds out whether a group's lag is real: whether a record follows its committed offset, or only
-//! transaction markers and aborted records. It fetches from that offset, and reads only the batch headers.
+//! transaction markers and aborted records. The check fetches from that offset, and reads only batch headers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,8 +36,8 @@ struct Search {
 }
 
 impl Collector {
-    /// Records the offset of the next readable record after each committed offset whose lag may consist
-    /// only of markers and aborted records. Where the search fails, it records a gap in the evidence.
+    /// For each committed offset whose lag may consist only of markers and aborted records, finds and records
+    /// the offset of the next readable record. A search that fails is recorded as a gap in the evidence.
     pub(super) async fn read_next_records(&mut self) {
         let positions = positions_to_fetch(&self.cluster);
         let mut searches = Vec::from_iter(positions.iter().take(MAX_POSITIONS).filter_map(|position| {

@@ -1,19 +1,19 @@
-//! What the steps of a sample share to build their requests and to read the responses.
+//! Helpers with which the collector splits its requests into batches and reads the responses.
 
 use std::collections::BTreeMap;
 
 use minikafka_model::{BrokerId, ErrorCode};
 
-/// The ACL that a denied request about the cluster lacks, as the user reads it.
+/// The ACL that requests about the whole cluster need, worded as it is shown to the user.
 pub(super) const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 const MAX_PARTITIONS_PER_REQUEST: usize = 2000;
 
-/// The error that a response's code stands for, if any.
+/// Converts the error code of a response. Returns `None` for 0, and `UnknownServerError` for an unknown code.
 pub(super) fn error(code: i16) -> Option<ErrorCode> {
     (code != 0).then(|| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
 }
 
-/// Makes requests of at most `max` items for each broker.
+/// Groups the items by broker, and calls `request` to build one request for each chunk of up to `max` items.
 pub(super) fn batches<T: Clone, R>(
     items: impl IntoIterator<Item = (BrokerId, T)>,
     max: usize,
@@ -46,7 +46,7 @@ pub(super) fn partition_batches<'a, P: Clone, T, R>(
     })
 }
 
-/// How old a record's timestamp is by this machine's clock. `None` if the record has none.
+/// Returns the age of a timestamp by this machine's clock, or `None` if it is negative (no timestamp).
 pub(super) fn age_ms(timestamp: i64) -> Option<i64> {
     let now = std::time::UNIX_EPOCH.elapsed().ok()?.as_millis() as i64;
     (timestamp >= 0).then(|| now - timestamp)

@@ -208,8 +208,8 @@ impl Collector {
         }
     }
 
-    /// Whether ListTransactions shows this user every transaction. It silently leaves out the ids that the
-    /// user may not describe, and the ids without a coordinator.
+    /// Whether ListTransactions shows this user every transaction. Its response silently leaves out the ids
+    /// that the user may not describe, and the ids without a coordinator.
     async fn sees_all_transactions(&mut self) -> bool {
         self.may_describe_all_ids().await && self.has_no_deny_acl().await && self.has_all_coordinators().await
     }

@@ -1,9 +1,9 @@
 //! Keeps requests for a topic's settings from exhausting a broker whose ZooKeeper is down.
 //!
-//! Such a broker reads those settings on a request thread, which waits until ZooKeeper returns, even after
-//! the client has gone. A broker has eight such threads by default, and no other request shows the state of
-//! ZooKeeper. So a single request goes first, as a probe. If it gets no response, a marker file keeps later
-//! runs on this machine from sending another.
+//! Such a broker reads the settings on a request thread, which stays blocked until ZooKeeper returns, even
+//! after the client has disconnected. A broker has eight request threads by default, and no other request
+//! shows the state of ZooKeeper. So a single request goes first, as a probe. If the probe gets no response, a
+//! marker file keeps later runs on this machine from sending another.
 
 use std::fs::{self, File};
 use std::io;

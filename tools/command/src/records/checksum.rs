@@ -1,5 +1,5 @@
-//! The field `value_checksum` or `key_checksum`, from which `produce` learns which fields of a line were
-//! edited.
+//! The fields `key_checksum` and `value_checksum` in the output of `consume -o json`. When such a line is
+//! passed to `produce`, they show which of its other fields were edited (see `edits.rs`).
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ impl Checksum {
         Self { bytes: crc32c(bytes), decoded: plain, branches }
     }
 
-    /// Reads the JSON of the field.
+    /// Parses the field's value, a JSON string of two or three hashes. Returns `None` if it is malformed.
     pub(super) fn parse(json: &str) -> Option<Self> {
         let mut parts = json.trim_matches('"').split('-');
         let bytes = u32::from_str_radix(parts.next()?, 16).ok()?;

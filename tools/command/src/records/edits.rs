@@ -25,7 +25,7 @@ use super::checksum::Checksum;
 use super::json::{Given, InvalidRecord, Part};
 use crate::errln;
 
-/// The warnings that were printed, as pairs of `key` or `value` and a kind. Each pair is printed only once.
+/// The warnings printed so far, as pairs such as `("value", "rounded")`. Each pair is printed only once.
 #[derive(Default)]
 pub(super) struct Warnings(RefCell<BTreeSet<(&'static str, &'static str)>>);
 
@@ -213,7 +213,7 @@ impl Edit<'_> {
         Ok(bytes)
     }
 
-    /// Returns `edited` with its unchanged numbers spelled as in `original`, and fails if one was rounded. A
+    /// Returns `edited` with its unchanged numbers spelled as in `original`. Fails if a number was rounded. A
     /// tool such as jq may rewrite every number, even in fields that the user did not edit.
     fn restore_number_spelling(&self, original: Option<&str>, edited: &str) -> Result<String, InvalidRecord> {
         let Some(original) = original else {

@@ -1,6 +1,6 @@
 //! A record as one line of JSON, which `consume -o json` prints and `produce --input json` reads.
 //!
-//! Bytes that are UTF-8 are text. Others are base64, in a field with the suffix `_base64`.
+//! Valid UTF-8 is printed as a string. Other bytes go in base64 into a field with the suffix `_base64`.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const IGNORED: [&str; 3] = ["topic", "offset", "leader_epoch"];
 const DECODING_SUFFIXES: [&str; 9] =
     ["decoded", "branches", "message", "as_long", "format", "schema_id", "warning", "error", "checksum"];
 
-/// What the codec made of a key or value.
+/// The result of decoding a key or value. `Ok(None)` means that there is no decoded text.
 pub(super) type Decoding = Result<Option<Decoded>, minikafka_codec::Error>;
 
 /// Why a line of input cannot become a record.

@@ -1,7 +1,7 @@
-//! The loops over records of `minikafka produce`, `minikafka consume` and the web UI's search.
+//! The per-record loops of `minikafka produce`, `minikafka consume` and the web UI's search.
 //!
-//! They are here because a release build optimises this crate for speed, and not its callers. A loop that waits returns
-//! a boxed future: an `async fn` would be compiled in the crate that awaits it.
+//! They live here because a release build optimises this crate for speed, but not the crates that call it.
+//! The async loops return boxed futures, because an `async fn` would be compiled in the crate that awaits it.
 
 mod checksum;
 mod edits;

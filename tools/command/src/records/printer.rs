@@ -22,14 +22,13 @@ pub struct Printer {
     codec: Codec,
     key_format: Format,
     value_format: Format,
-    /// The number of warnings so far. Keys have their own count, so that they cannot hide a warning about a
-    /// value.
+    /// The number of warnings so far. Keys are counted apart, so that they cannot use up the values' limit.
     key_warnings: Cell<u32>,
     value_warnings: Cell<u32>,
 }
 
 impl Printer {
-    /// A format of `None` is the codec's default. JSON output ignores the template.
+    /// Creates a printer. A format of `None` selects the codec's default. JSON output ignores the template.
     pub fn new(
         output: Output,
         template: &str,
@@ -55,8 +54,8 @@ impl Printer {
         let key = if is_json || self.template.has_key() { record.key.as_ref() } else { None };
         let value = if is_json || self.template.has_value() { record.value.as_ref() } else { None };
         let origin = |part| Origin { topic: &record.topic, part, headers: &record.headers };
-        // Decode the value first. Its schema lookup is allowed enough time to find a schema registry that
-        // responds, and the key's lookup can then use the same one.
+        // Decode the value first, because a key's schema lookup may get a shorter timeout. The value's lookup
+        // has time to find a registry server that responds, and the key's lookup then tries that one first.
         let value = self.decode(origin("value"), &self.value_format, value).await;
         let key = self.decode(origin("key"), &self.key_format, key).await;
         if is_json {
@@ -72,7 +71,7 @@ impl Printer {
         }
     }
 
-    /// Returns the decoded text, or warns why there is none.
+    /// Returns the decoded text, if any. Prints a warning if decoding failed or its result is uncertain.
     fn text<'a>(&self, record: &ConsumerRecord, part: &str, decoding: &'a Decoding) -> Option<&'a str> {
         match decoding {
             Ok(None) => None,

@@ -25,7 +25,7 @@ pub struct Reading<'a> {
     pub exits_at_end: bool,
     /// For a read that should reach the end of the log: how long it may go without a record.
     pub stall_timeout: Option<Duration>,
-    /// Called with each error after which a member continues.
+    /// Called with each error that a group member skips or retries.
     pub on_retry: &'a dyn Fn(Error),
 }
 
@@ -53,8 +53,7 @@ impl Reading<'_> {
         Box::pin(self.assigned(consumer, ends))
     }
 
-    /// Prints the records of a group member. Flushes each record, because the next poll allows it to be
-    /// committed.
+    /// Prints records as a group member. Flushes each one, because the next poll allows it to be committed.
     pub fn print_as_member<'a>(&'a self, consumer: &'a mut GroupConsumer) -> LocalBoxFuture<'a, Outcome> {
         Box::pin(self.as_member(consumer))
     }
@@ -147,7 +146,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Fails a read that should reach the end of the log when nothing has arrived for too long.
+    /// Sleeps for the stall timeout, and returns the failure to report. Without a timeout, it never returns.
     async fn stalled(&self) -> Failure {
         let Some(limit) = self.stall_timeout else { return std::future::pending().await };
         // Allow for two long polls. To learn that a partition is empty, the consumer may have to wait for the
@@ -177,8 +176,8 @@ impl Reading<'_> {
     }
 }
 
-/// A guard that seeks back to its record when dropped. That keeps the record from being committed if printing
-/// fails, or if an interrupt ends the wait for its schema.
+/// A guard that seeks back to its record when dropped. This keeps the record from being committed if printing
+/// fails, or if a signal arrives while the record's schema is being fetched.
 struct RewindGuard<'a> {
     group: &'a Group,
     record: Option<&'a ConsumerRecord>,

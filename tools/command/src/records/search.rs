@@ -1,4 +1,4 @@
-//! Skips the batches in which a search of keys or values cannot find anything.
+//! A quick test that lets a search of keys or values skip batches without decoding their records.
 
 use bytes::Bytes;
 use memchr::memmem::{self, Finder};
@@ -17,7 +17,7 @@ pub fn batch_may_match(
         return true;
     }
 
-    // Only text that differs from its bytes can still match.
+    // The raw bytes do not match, so a record can match only if its decoded text differs from its bytes.
     match format {
         Format::Raw => false,
         Format::Auto => {

@@ -61,8 +61,8 @@ impl Template {
         self.0.contains(&Piece::Value)
     }
 
-    /// Formats one record, with decoded text in place of its bytes. Lengths are those of the bytes.
-    /// A null key or value prints as empty, with length -1.
+    /// Formats one record. `key_text` and `value_text`, if given, are printed in place of the stored bytes.
+    /// `%K` and `%S` are always the stored lengths. A null key or value prints as empty, with length -1.
     pub(super) fn fill(
         &self,
         record: &ConsumerRecord,

@@ -28,10 +28,10 @@ const MAX_PRINTED_FAILURES: u64 = 10;
 /// The maximum number of characters that JSON needs for one byte, as in `\u0000`.
 const JSON_EXPANSION: usize = 6;
 
-/// What a line holds.
+/// The format of each input line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LineFormat<'a> {
-    /// A value, after a key if the line has the separator.
+    /// Plain text. If the line contains the separator, the key precedes it and the value follows.
     Text { key_separator: Option<&'a str> },
     /// An object as `consume -o json` prints it.
     Json,
@@ -217,7 +217,7 @@ fn line_failure(error: LineError, max_request_size: usize) -> Failure {
     }
 }
 
-/// Awaits the deliveries in input order, and signals those that time out.
+/// Awaits and counts the deliveries in input order. Notifies `expired` whenever a delivery times out.
 async fn await_deliveries(
     mut deliveries: mpsc::Receiver<Delivery>,
     show: Option<Output>,

@@ -94,7 +94,7 @@ async fn remove(admin: &Admin, filters: &[AclFilter]) -> Result<(), Error> {
     admin.delete_acls(filters).await?.into_iter().try_for_each(|result| result.map(drop))
 }
 
-/// Returns the filters of the removals that the user confirms.
+/// Asks the user to confirm each removal, unless `force` is set. Returns the filters of the confirmed ones.
 fn confirmed(selection: &Selection, force: bool) -> Result<Vec<AclFilter>, Stop> {
     let confirm = |action: String| {
         if force {

@@ -1,5 +1,5 @@
 //! The `--describe` action of `kafka-consumer-groups.sh`: prints each group's offsets and lag, its members,
-//! or its state. The number after each column's title is its minimum width.
+//! or its state. In each call of `Table::column`, the number after the title is the column's minimum width.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

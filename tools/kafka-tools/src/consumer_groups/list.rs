@@ -13,7 +13,7 @@ const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
 const TYPES: &[&str] = &["Consumer", "Classic"];
 
-/// The GROUP column is as wide as the longest id, or as this if all are shorter, plus [`GROUP_PADDING`].
+/// The GROUP column's width is the longest id's length, but at least this, plus [`GROUP_PADDING`].
 const MIN_GROUP_WIDTH: usize = 15;
 const GROUP_PADDING: usize = 10;
 const TYPE_WIDTH: usize = 20;

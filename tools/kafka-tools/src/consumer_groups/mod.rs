@@ -57,7 +57,7 @@ const ACTIONS: [&str; 6] =
     ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
 
-/// Runs the tool and returns its exit code, which as in Kafka is 0 after a failed call.
+/// Runs the tool and returns its exit code. As in Kafka, the code is 0 even after a failed admin call.
 pub(crate) fn main(arguments: &[String]) -> u8 {
     let args = match ParsedOptions::read(OPTIONS, arguments) {
         Ok(args) => args,

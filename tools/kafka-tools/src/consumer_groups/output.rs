@@ -45,7 +45,7 @@ pub(super) fn print_error(text: impl Display) {
     out(format_args!("Error: {text}"));
 }
 
-/// Converts the failure of the named admin call.
+/// Returns a function that converts the error of the named admin call to Java's `ExecutionException`.
 pub(super) fn failed(call: &str) -> impl Fn(Error) -> Exception {
     move |error| Exception::of_call(call, &error).in_a_future()
 }

@@ -13,7 +13,7 @@ use crate::tool::{Stop, err};
 type Plans = BTreeMap<String, BTreeMap<TopicPartition, ResetTo>>;
 
 /// Reads the targets for `groups` from a file. Every row is either used, or named in a warning or an error.
-/// `one_group` means that there is only one group, which a row may then leave out.
+/// `one_group` means that only one group is selected, so that rows may omit the group column.
 pub(super) fn read(path: &str, groups: &[String], one_group: bool) -> Result<Plans, Stop> {
     let text = read_text(path).map_err(|error| Stop::Terse(format!("{path}: {error}")))?;
     let mut reader = csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(text.as_bytes());
@@ -50,9 +50,9 @@ pub(super) fn read(path: &str, groups: &[String], one_group: bool) -> Result<Pla
         }
     }
 
-    // A four-column row for an unselected group is normally skipped with a warning. But it is more likely a
-    // malformed three-column row if other rows have three columns, or if the only group got no rows at all.
-    // It is then an error.
+    // A four-column row for an unselected group is normally skipped with a warning. It is an error if other
+    // rows have three columns, or if the only group got no rows at all, because it is then more likely to be
+    // a malformed three-column row.
     let expects_short_rows = has_short_rows || (one_group && plans.is_empty());
     for (line, group) in unselected {
         let text = format!(

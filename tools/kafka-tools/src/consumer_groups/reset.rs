@@ -98,8 +98,7 @@ async fn selected_partitions(
     }
 }
 
-/// Prints rows of group, topic, partition and new offset. With `one_group`, the CSV leaves out the
-/// group.
+/// Prints rows of group, topic, partition and new offset. With `one_group`, the CSV omits the group.
 pub(super) fn print_plan(rows: &[(String, String, i32, Offset)], as_csv: bool, one_group: bool) {
     if as_csv {
         plan_file::print(rows, one_group);
@@ -115,8 +114,8 @@ pub(super) fn print_plan(rows: &[(String, String, i32, Offset)], as_csv: bool, o
     }
 }
 
-/// Reads the one option of `names` that is given. Returns the target for all partitions, or `None` for
-/// `--from-file`.
+/// Parses the reset option, such as `--to-earliest`. Exactly one of `names` must be given. Returns the target
+/// for all partitions, or `None` for `--from-file`.
 pub(super) fn scenario(args: &ParsedOptions, names: &[&str]) -> Result<Option<ResetTo>, Stop> {
     let Some(index) = names.iter().position(|name| args.has(name)) else {
         let all = names.join("], [");

@@ -50,7 +50,7 @@ const SCENARIOS: [&str; 6] =
 const STATES: [&str; 3] = ["Dead", "Stable", "Empty"];
 const NOT_FOUND: &str = "org.apache.kafka.common.errors.GroupIdNotFoundException";
 
-/// Runs the tool and returns its exit code, which as in Kafka is 0 after a failed call.
+/// Runs the tool and returns its exit code. As in Kafka, the code is 0 even after a failed admin call.
 pub(crate) fn main(arguments: &[String]) -> u8 {
     let args = match ParsedOptions::read(OPTIONS, arguments) {
         Ok(args) => args,
