@@ -1,4 +1,4 @@
-//! The controller that `kafka-metadata-quorum.sh add-controller` finds in `--command-config`.
+//! Reads the controller that `kafka-metadata-quorum.sh add-controller` adds from its `--command-config` file.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub(crate) struct NewController {
 }
 
 impl NewController {
-    /// Reads a controller's settings, and the `meta.properties` that they lead to.
+    /// Takes the id and endpoints from a controller's settings, and the directory id from `meta.properties`.
     pub(crate) fn read(file: &[(String, String)]) -> Result<NewController, String> {
         let given =
             file.iter().cloned().map(|(key, value)| Given { key, value, source: Source::CommandLine });

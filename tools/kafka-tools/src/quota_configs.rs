@@ -32,8 +32,7 @@ impl Selection<'_> {
         self.components().next().is_some()
     }
 
-    /// Returns the protocol's name of each selected type that has quotas, with the entity's name if one is
-    /// given.
+    /// Yields each selected entity type that has quotas, by its protocol name, with the entity's name if any.
     fn components(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         self.kinds.iter().enumerate().filter_map(|(index, kind)| {
             let (_, protocol_name, _) = TYPES.iter().find(|(name, ..)| name == kind)?;
@@ -125,7 +124,7 @@ fn is_credential(key: &str) -> bool {
     ScramMechanism::from_name(key).is_some()
 }
 
-/// Joins the keys for which `select` is true. Its second argument is whether the key is set, not deleted.
+/// Joins the keys for which `select(key, is_set)` is true. `is_set` is false for a key that is being deleted.
 fn join_keys(changes: &[(String, ConfigChange)], select: impl Fn(&str, bool) -> bool) -> String {
     let selected = changes.iter().filter(|(key, change)| select(key, matches!(change, ConfigChange::Set(_))));
     selected.map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(",")

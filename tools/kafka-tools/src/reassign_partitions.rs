@@ -63,7 +63,7 @@ const PLAN: &str = "reassignment-json-file";
 const TOPICS: &str = "topics-to-move-json-file";
 const ANY_DIRECTORY: &str = "any";
 
-/// Runs the tool and returns its exit code. Unlike the other tools, it reports failures on standard output.
+/// Runs the tool and returns its exit code. Failures other than usage errors go to standard output.
 pub(crate) fn main(arguments: &[String]) -> u8 {
     let args = match ParsedOptions::read(OPTIONS, arguments) {
         Ok(args) => args,
@@ -171,7 +171,7 @@ impl Tool<'_> {
         }
     }
 
-    /// Returns the live brokers and their racks, which must include `required`.
+    /// Returns the live brokers and their racks. Fails if any broker in `required` is not live.
     async fn brokers(
         &self,
         mut required: impl Iterator<Item = &BrokerId>,
@@ -222,8 +222,7 @@ impl Tool<'_> {
         Ok(())
     }
 
-    /// Prints the current assignment of the listed topics, and a proposal that places them on
-    /// `--broker-list`.
+    /// Prints the current assignment of the listed topics, and proposes a new one on `--broker-list`.
     async fn generate(&self) -> Result<(), Stop> {
         let names: Vec<_> = self.read::<TopicList>(TOPICS)?.topics.into_iter().map(|it| it.topic).collect();
         let ids = numbers(self.args.value("broker-list")?.unwrap_or_default(), ',')?;
@@ -353,8 +352,7 @@ impl Tool<'_> {
         Ok(())
     }
 
-    /// Removes the throttles and returns the text to print. With `--preserve-throttles`, it only returns
-    /// `None`.
+    /// Removes the throttles and returns the text to print. Does nothing with `--preserve-throttles`.
     async fn clear_throttles(&self, targets: &Assignment) -> Result<Option<String>, Stop> {
         if self.args.has("preserve-throttles") {
             return Ok(None);

@@ -1,5 +1,5 @@
-//! `kafka-storage.sh`. Formatting writes only `meta.properties`: a controller creates its metadata log from
-//! its configuration at the first start.
+//! `kafka-storage.sh`: formats a node's directories, or shows their ids. Formatting writes only
+//! `meta.properties`: a controller creates its metadata log from its configuration at the first start.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -52,7 +52,7 @@ const SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
-    // Unlike the other tools, this one succeeds after its help.
+    // This tool exits with 0 after `--help`, whereas `Parser::run` would return 1.
     if matches!(PARSER.read(arguments), Err(ParseError::Help)) {
         out_lines(PARSER.help());
         return 0;
@@ -81,7 +81,7 @@ fn directories(config: &Resolved) -> Result<Vec<(PathBuf, Option<MetaProperties>
         .collect()
 }
 
-/// Prints the node's directories and identity. Fails if one is missing, unformatted or another node's.
+/// Prints the node's directories and ids. Fails if a directory is missing, unformatted or another node's.
 fn info(config: &Resolved) -> Result<(), Stop> {
     let directories = directories(config)?;
     let found =

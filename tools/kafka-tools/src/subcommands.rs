@@ -4,8 +4,8 @@
 
 use crate::tool::{Stop, err, out, out_lines, print_exception};
 
-/// An option: its names, and the label of its value if it takes one. A label that ends in `...` takes several
-/// values.
+/// An option: its names, and the label of its value if it takes one. If the label ends in `...`, the option
+/// takes several values.
 #[derive(Debug)]
 pub(crate) struct Arg {
     pub(crate) names: &'static [&'static str],
@@ -49,7 +49,7 @@ pub(crate) const fn only_options(options: &'static [Arg]) -> Subcommand {
     Subcommand { name: "", options, help: "" }
 }
 
-/// Options before the subcommand, the same in all tools that have any.
+/// The options that may precede the subcommand. See `Parser::common` for the tools that lack them.
 const COMMON: &[Arg] = &[
     option(&["--bootstrap-server"], "BOOTSTRAP_SERVER", "Brokers to connect to."),
     option(&["--bootstrap-controller"], "BOOTSTRAP_CONTROLLER", "Not supported; use --bootstrap-server."),
@@ -96,7 +96,7 @@ impl Parsed {
         self.found.iter().filter(|(found, _)| *found == name).map(|(_, value)| value.as_str()).collect()
     }
 
-    /// Returns the values of an option or of its deprecated name, which prints a warning.
+    /// Returns the values of `new` or of its deprecated name `old`. Prints a warning if `old` is used.
     pub(crate) fn renamed(&self, old: &str, new: &str) -> Result<Vec<&str>, Stop> {
         if !self.has(old) {
             return Ok(self.values(new));
@@ -120,7 +120,7 @@ impl Parsed {
         }
     }
 
-    /// The value as a number above zero.
+    /// Parses the option's value as a Java `Long`, which must be above zero.
     pub(crate) fn positive(&self, name: &str) -> Result<Option<u64>, ParseError> {
         match self.number_as::<i64>(&[name], "Long")? {
             Some(..=0) => error(format!("{name} should be greater than zero.")),
@@ -128,12 +128,12 @@ impl Parsed {
         }
     }
 
-    /// The value as a number.
+    /// Parses the option's value as a Java `Integer`. `names` are all the names of the option.
     pub(crate) fn number(&self, names: &[&str]) -> Result<Option<i32>, ParseError> {
         self.number_as(names, "Integer")
     }
 
-    /// The value as a number of the given Java class.
+    /// Parses the option's value as a number. `class` is the Java class that the error message names.
     pub(crate) fn number_as<N: std::str::FromStr>(
         &self,
         names: &[&str],

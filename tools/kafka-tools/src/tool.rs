@@ -21,11 +21,11 @@ pub(crate) enum Stop {
     Exit(u8),
     /// Invalid arguments: print the reason and the option table.
     Usage(String),
-    /// One line on standard error.
+    /// Print this message, without an exception or the option table.
     Terse(String),
-    /// An exception.
+    /// Print this exception.
     Thrown(Exception),
-    /// An exception and its cause.
+    /// Print an exception and its cause.
     Caused(Exception, Exception),
 }
 
@@ -44,7 +44,7 @@ impl From<Failure> for Stop {
     }
 }
 
-/// Prints one line to standard output, with its control characters escaped. Tabs separate columns, and stay.
+/// Prints one line to standard output. Escapes control characters, except for the tabs that separate columns.
 pub(crate) fn out(line: impl Display) {
     out_lines(line.to_string().replace('\n', r"\n"));
 }
@@ -86,7 +86,8 @@ pub(crate) fn run_tool(
     finish(&args, help_or_version(&args, about).and_then(|()| body(&args)))
 }
 
-/// Like [`run_tool`], in the format of the consumers: a wrong option prints the table, and exceptions are uncaught.
+/// Like [`run_tool`], but reports errors as Kafka's consumer tools do: an unknown option prints the option
+/// table, and an exception is printed as `Exception in thread "main" ...`.
 pub(crate) fn run_consumer_tool(
     table: &'static [Opt],
     about: &str,
@@ -110,7 +111,7 @@ pub(crate) fn run_consumer_tool(
     finish(&args, result)
 }
 
-/// Returns the values of an option or of its deprecated name, which prints a warning.
+/// Returns the values of `--new` or of its deprecated name `--old`. Prints a warning if `--old` is used.
 pub(crate) fn renamed<'a>(args: &'a ParsedOptions, old: &str, new: &str) -> Result<Vec<&'a str>, Stop> {
     if args.has(new) && args.has(old) {
         return Err(Stop::Usage(format!("Options --{old} and --{new} cannot be specified together.")));

@@ -20,8 +20,7 @@ impl TopicFilter {
         JavaPattern::new(plain).map(TopicFilter).map_err(invalid)
     }
 
-    /// Whether the name matches. If the pattern cannot be evaluated for it, the topic is skipped with a
-    /// warning.
+    /// Whether the name matches. If the pattern cannot be evaluated, prints a warning and returns `false`.
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.0.matches(name).unwrap_or_else(|error| {
             err(format_args!("WARN Skipping the topic {name}: {error}"));

@@ -127,8 +127,7 @@ impl Sequence<'_> {
         self.prefix.map_or_else(|| index.to_string(), |prefix| format!("{prefix}.{index}"))
     }
 
-    /// Sends the records and prints the result of each. After a signal, it still reports those that were
-    /// sent.
+    /// Sends the records and prints each result. A signal stops the sending, but pending results are printed.
     async fn run(&self, client: &Client, mut interrupts: Interrupts) -> Result<(), Stop> {
         Event::StartupComplete.print();
         let producer = client.producer();
@@ -136,7 +135,7 @@ impl Sequence<'_> {
         let (pending, to_report) = mpsc::channel(MAX_PENDING);
 
         let sending = async {
-            // The reports end when this future, and with it the sender, is dropped.
+            // Move the sender into this future, so that `report` ends once the future is dropped.
             let pending = pending;
             for index in 0..self.count {
                 if self.throughput > 0 {

@@ -1,4 +1,5 @@
-//! Polls one node and performs actions on it, through its HTTP server and its supervisor.
+//! An *agent* polls one node and performs the lab's actions on it. Polls and injected faults go to the node's
+//! HTTP server. Signals and restarts go through its *supervisor*, the parent of its process.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -22,7 +23,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The parent of a node's process.
 pub trait Supervisor: Send + Sync {
-    /// The process id, or how the latest process exited.
+    /// Returns the id of the running process, or else the exit status of the latest one, if there was one.
     fn status(&self) -> Result<u32, Option<ExitStatus>>;
     /// Signals the process if it is running.
     fn signal(&self, signal: Signal);
@@ -127,7 +128,7 @@ impl Agent {
             std::mem::replace(&mut *self.state.lock(), State { closed: true, ..State::default() });
         self.signal(Signal::CONT, Process::Running);
         if has_faults {
-            // A node that does not respond is stopped all the same.
+            // Ignore a failure, so that a node that does not respond can still be stopped.
             let _ = self.http.with_timeout(POLL_TIMEOUT).clear_faults(None).await;
         }
     }
@@ -230,8 +231,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Resumes the process and clears its faults. If clearing fails, that is an error only if the lab has
-    /// injected a fault, because otherwise it has nothing to undo.
+    /// Resumes the process and clears its faults. A failure to clear them is an error only if the lab has
+    /// injected a fault, because otherwise there is nothing to undo.
     async fn heal(&self) -> Result<(), AgentError> {
         self.signal(Signal::CONT, Process::Running);
         match self.http.clear_faults(None).await {
@@ -270,7 +271,7 @@ impl Agent {
         self.follow_up(async move {
             agent.exited().await;
             sleep(Duration::from_millis(delay_ms)).await;
-            // After a failure the node shows as exited, and starting it again returns the error.
+            // If the start fails, the node shows as exited, and the user's next start reports the error.
             let _ = agent.start();
         });
     }
@@ -311,7 +312,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Clears the faults that `action` replaces, except the newest, which is its own.
+    /// Clears the earlier faults that `action` replaces. The newest match, the action's own fault, stays.
     async fn clear_replaced_faults(&self, action: &Action) -> Result<(), AgentError> {
         let FaultList { mut faults } = self.http.get("/v1/faults").await?;
         faults.retain(|listed| action.replaces(&Fault::reported(&listed.fault, 0)));

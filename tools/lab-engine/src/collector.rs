@@ -37,7 +37,7 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
     loop {
         hub.until_polling().await;
         let started = hub.now();
-        // Created before the request, so that a call for a new poll during this one is not missed.
+        // Create this future before the request, so that a `poll_now` during the request is not missed.
         let poll_now = hub.poll_now.notified();
 
         {

@@ -1,4 +1,4 @@
-//! Moves the nodes' events to the recording, and folds those that differ only in their partition.
+//! Adds the nodes' events to the recording, and merges (*folds*) events that differ only in their partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,8 +57,7 @@ fn fold(events: Vec<Event>, watched: &BTreeSet<String>) -> Vec<Event> {
     kept
 }
 
-/// A key that is equal for similar events. It consists of the fields that decide how the page titles an
-/// event.
+/// Returns a key that is equal for similar events. It has the fields that decide an event's title in the UI.
 fn likeness(event: &Event) -> String {
     let values = ["kind", "reason", "unclean"].map(|name| event.get(name));
     format!("{values:?} {:?} {}", event.get("to").map(Value::is_null), event.contains_key("partition_epoch"))

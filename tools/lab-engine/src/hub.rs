@@ -34,14 +34,14 @@ use crate::recording::Recording;
 
 /// The interval between polls of a node, and between updates to the viewers of a small cluster.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
-/// A cluster with this many partitions gets overviews and updates half as often, and so on. That keeps the cost
-/// of an open page constant.
+/// The intervals of overviews and updates grow with the cluster: they are twice as long at 1,500 partitions,
+/// three times at 3,000, and so on. That keeps the cost of an open page constant.
 const PARTITIONS_PER_INTERVAL: usize = 1500;
 /// This many committed offsets cost as much to report as one partition.
 const OFFSETS_PER_PARTITION: usize = 10;
 /// The largest factor by which a large cluster stretches the intervals.
 const MAX_SLOWDOWN: usize = 15;
-/// Polls slow down less, because the page shows a node as silent if its report is older than a second.
+/// The largest factor for the poll interval. The page marks a report as stale once it is a second old.
 const MAX_POLL_SLOWDOWN: u32 = 3;
 /// The longest interval between updates. The page would show a longer one as a gap in the recording.
 const MAX_UPDATE_INTERVAL: Duration = Duration::from_millis(1500);
@@ -49,7 +49,7 @@ const MAX_UPDATE_INTERVAL: Duration = Duration::from_millis(1500);
 const LINGER_MS: u64 = 3000;
 /// How long a page waits for slow nodes before it shows what the others have reported.
 pub const FIRST_VIEW_WAIT: Duration = Duration::from_millis(400);
-/// The number of partitions that are watched even if no viewer names any.
+/// The number of partitions that are watched (reported in detail) even if no viewer names any.
 const MIN_WATCHED: usize = 4;
 /// How many updates a viewer may fall behind. Beyond that, it receives a new snapshot.
 const BACKLOG: usize = 16;
@@ -102,7 +102,7 @@ pub struct State {
     pub lags: Lags,
     /// Whether a node has sent an overview since `lags` was updated.
     pub(crate) lag_is_outdated: bool,
-    /// Nodes send an overview at once if their last one is older than this.
+    /// The next poll of a node requests an overview if the node's last overview is from before this time.
     pub(crate) overview_wanted_at: u64,
     /// The partitions that each viewer watches. An entry expires when its stream is dropped.
     pub viewers: Vec<Weak<Vec<PartitionQuery>>>,
@@ -232,7 +232,7 @@ impl Hub {
     /// Unix time in milliseconds, which follows the wall clock after a suspend but never goes back.
     pub fn now(&self) -> u64 {
         let (wall, elapsed) = (self.clock.wall().0.unsigned_abs(), self.clock.mono().0 / 1000);
-        // The origin only moves forwards: after a suspend it does, but not if the wall clock is set back.
+        // The origin moves forwards after a suspend, but does not move back if the wall clock is set back.
         let origin = wall.saturating_sub(elapsed);
         self.origin.fetch_max(origin, Ordering::Relaxed).max(origin) + elapsed
     }
@@ -265,7 +265,7 @@ impl Hub {
         self.synchronize(limit).await;
     }
 
-    /// Like [`Hub::refresh`], and with the current offsets of all partitions and groups.
+    /// Like [`Hub::refresh`], but also fetches the current offsets of all partitions and groups.
     pub async fn refresh_offsets(&self, limit: Duration) {
         self.lock().overview_wanted_at = self.now();
         self.refresh(limit).await;

@@ -34,8 +34,7 @@ pub struct GroupLag {
     pub state: String,
     pub members: usize,
     pub lag: Option<i64>,
-    /// Whether `lag` leaves out some partitions: those in `uncommitted`, or those that no leader has
-    /// reported.
+    /// Whether `lag` omits partitions, because they are in `uncommitted` or no leader has reported them.
     pub partial: bool,
     /// The partitions of the group's topics that have records, but no committed offset. They add no lag,
     /// because `auto.offset.reset` decides whether the group will read those records.
@@ -43,7 +42,7 @@ pub struct GroupLag {
     pub topics: Vec<String>,
     #[serde(skip)]
     pub coordinator: i32,
-    /// Whether `lag` covers every committed offset, so that it compares with earlier samples.
+    /// Whether `lag` covers every committed offset, so that it can be compared with earlier samples.
     #[serde(skip)]
     is_comparable: bool,
     /// The sum of the committed offsets.
@@ -98,7 +97,7 @@ struct RecordedGroup {
     #[serde(flatten)]
     group: GroupLag,
     partitions: Vec<PartitionLag>,
-    /// The partitions for which the recording has no room.
+    /// The number of partitions that `partitions` leaves out, to stay within `RECORDED_PARTITIONS`.
     omitted_partitions: usize,
 }
 
@@ -128,14 +127,14 @@ pub fn led<'a>(observed: &'a Observed, view: &View, key: &str) -> Option<&'a Led
 #[derive(Clone, Copy)]
 struct Log {
     high_watermark: i64,
-    /// The offsets between the log start and the high watermark.
+    /// The number of offsets between the log start and the high watermark.
     records: i64,
     is_growing: bool,
 }
 
 #[derive(Default)]
 struct TopicLogs {
-    /// By partition.
+    /// Indexed by partition. `None` if no leader has reported the partition.
     logs: Vec<Option<Log>>,
     totals: RecordTotals,
 }
@@ -210,14 +209,15 @@ fn topics(group: &GroupSummary) -> Vec<String> {
     all.into_iter().cloned().collect()
 }
 
-/// The row of a group in the recording. Of the partitions that have a commit or an owner, it lists the `limit`
-/// with the most lag.
+/// Builds a group's row in the recording. It covers the partitions that have a commit or an owner, and lists
+/// at most `limit` of them: those with the most lag.
 fn recorded_group(group: &GroupLag, summary: &GroupSummary, logs: &Logs, limit: usize) -> RecordedGroup {
     let committed =
         partition_lags(summary, logs).map(|(topic, index, offset, lag)| (topic, index, Some(offset), lag));
     let uncommitted = summary.uncommitted.iter().map(|(topic, index)| (&**topic, *index, None, None));
     let mut rows: Vec<_> = committed.chain(uncommitted).collect();
     let lag = rows.iter().filter_map(|(.., lag)| *lag).reduce(i64::saturating_add);
+
     let omitted_partitions = rows.len().saturating_sub(limit);
     rows.sort_by_key(|(.., lag)| Reverse(*lag));
     rows.truncate(limit);
@@ -306,8 +306,7 @@ impl Lags {
         self.recorded = recorded;
     }
 
-    /// Adds each group's lag to its history. It replaces an earlier sample from the same [`SAMPLE_MS`]
-    /// interval.
+    /// Adds each group's lag to its history, replacing any sample from the same [`SAMPLE_MS`] interval.
     fn sample(&mut self, now: u64) {
         self.history.retain(|id, _| self.groups.contains_key(id));
         for group in self.groups.values().filter(|it| it.state != UNKNOWN).take(MAX_SAMPLED_GROUPS) {

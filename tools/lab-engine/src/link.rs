@@ -131,7 +131,7 @@ pub async fn serve_agent(agent: Arc<Agent>, id: i32, role: Role, address: String
     let reconnect = |channel| async move {
         let mut backoff = MIN_BACKOFF;
         loop {
-            // The server is optional, and it shows a missing agent as a silent node.
+            // Ignore errors: the server is optional, and it shows a missing agent as a silent node.
             if let Ok(Ok(stream)) = timeout(ACTION_TIMEOUT, TcpStream::connect(address)).await {
                 let _ = serve_connection(agent, Hello { id, role, channel }, stream).await;
                 backoff = MIN_BACKOFF;

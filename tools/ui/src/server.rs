@@ -18,7 +18,7 @@ use crate::http::{self, Guard};
 /// The settings of a [`Server`].
 #[derive(Debug)]
 pub struct Options {
-    /// Whether to accept actions.
+    /// Whether to accept the lab's actions, such as killing a node.
     pub lab: bool,
     /// Whether viewing needs the key too.
     pub secure: bool,
@@ -61,7 +61,7 @@ impl Server {
         Self::start_with_key(listener, options, new_key())
     }
 
-    /// Like [`Server::start`], with the key to use if the options call for one.
+    /// Like [`Server::start`], but uses `key` instead of a random one if the options require a key.
     pub fn start_with_key(listener: Listener, options: Options, key: String) -> Self {
         let edits = options.lab;
         Self::serve(listener, options, key, edits)
@@ -74,7 +74,7 @@ impl Server {
 
     fn serve(listener: Listener, options: Options, key: String, edits: bool) -> Self {
         let Options { lab, secure, client, launcher, allowed_hosts, assets, codec } = options;
-        // Another name for the server means that a proxy or a forwarded port lets others in.
+        // An allowed host means that others can reach the server through a proxy or a forwarded port.
         let records_need_key = secure || !listener.address().ip().is_loopback() || !allowed_hosts.is_empty();
         let key = (edits || records_need_key).then_some(key);
         let url = page_url(listener.address(), key.as_deref());

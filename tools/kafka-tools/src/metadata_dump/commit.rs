@@ -28,7 +28,7 @@ pub(super) struct CommitBounds {
 }
 
 impl CommitBounds {
-    /// Reads the segment and the files around it. The error says why they do not show what is committed.
+    /// Derives the bounds from the segment and the controller's other files. The error says why that failed.
     pub(super) fn of(segment: &Path) -> Result<CommitBounds, String> {
         let elsewhere = "the segment is not in a controller's directory";
         let segment = resolve(segment).ok_or(elsewhere)?;
@@ -53,7 +53,7 @@ fn base_offset(segment: &Path) -> Option<i64> {
     if is_offset { digits.parse().ok() } else { None }
 }
 
-/// Whether the batch's checksum and term are right, even if a newer release wrote its content.
+/// Whether the batch's checksum and term are valid. Its payload may be undecodable, as from a newer release.
 pub(super) fn is_intact<T>(entry: &Result<T, EntryError>) -> bool {
     matches!(entry, Ok(_) | Err(EntryError::Payload(_)))
 }

@@ -1,4 +1,4 @@
-//! Finds the files of a metadata log, and reads what the other files know about one of them.
+//! Finds the files of a metadata log, and collects the topic names that a segment needs from the other files.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -43,18 +43,18 @@ pub(super) fn files_in(directory: &Path, extension: &str) -> Vec<PathBuf> {
     files
 }
 
-/// The path without links and relative parts, if the file is in the directory of a metadata log.
+/// Returns the canonical path of `file`, or `None` if it is missing or not in a metadata log's directory.
 pub(super) fn resolve(file: &Path) -> Option<PathBuf> {
     file.canonicalize().ok().filter(|resolved| is_in_metadata_log(resolved))
 }
 
-/// The name of each topic id. Only the record that creates a topic has its name.
+/// The topic names by id. Only the record that creates a topic has its name. Later records use the id.
 #[derive(Debug, Default)]
 pub(super) struct TopicNames(HashMap<TopicId, String>);
 
 impl TopicNames {
-    /// Collects the names from the snapshots and the earlier segments beside a segment. A file that cannot be read
-    /// only leaves names unknown.
+    /// Collects the names from the snapshots and the earlier segments in the directory of `segment`. Files
+    /// that cannot be read are skipped.
     pub(super) fn before(segment: &Path) -> TopicNames {
         let mut names = TopicNames::default();
         let Some(segment) = resolve(segment) else { return names };
@@ -76,7 +76,7 @@ impl TopicNames {
         names
     }
 
-    /// Adds the topics that some encoded records create.
+    /// Decodes `records`, and adds the name of each topic that they create.
     pub(super) fn learn(&mut self, records: &[u8]) {
         for record in decode_each(records) {
             if let Ok(Record::Topic { id, name }) = record {

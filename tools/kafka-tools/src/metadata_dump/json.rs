@@ -1,8 +1,8 @@
 //! Metadata records as the JSON of Kafka 4.4's `--cluster-metadata-decoder`.
 //!
 //! Names, versions, field order and sentinels are Kafka's. Fields that Kafka lacks come last. Records are
-//! taken apart without `..` or `_ =>`, so a new kind or field does not compile until someone has decided
-//! whether it is secret.
+//! destructured without `..` or `_ =>`, so a new record type or field does not compile until someone has
+//! decided whether it is secret.
 
 use std::io::{self, Write};
 
@@ -66,7 +66,7 @@ fn object() -> Object {
 pub(super) struct Message {
     #[serde(rename = "type")]
     name: &'static str,
-    /// The version in which Kafka writes these fields, not the one on our disk.
+    /// The record version that Kafka uses for these fields. It is not the version that minikafka stores.
     version: u8,
     data: Object,
 }
@@ -78,7 +78,7 @@ pub(super) enum Item {
     Record(Message),
     /// One of Raft's own entries, which are control records in Kafka.
     Control {
-        /// What precedes the data in Kafka's text.
+        /// The text that Kafka's tool prints before the data, such as `LeaderChange:`.
         #[serde(skip)]
         label: &'static str,
         #[serde(flatten)]
@@ -377,8 +377,8 @@ fn config(resource: ConfigResource, key: &str, value: Option<&str>, names: &Topi
     }
 }
 
-/// Hides the user and password of URLs. A password may have any character unescaped, so everything from the
-/// first `://` to the last `@` goes.
+/// Hides the user and password of URLs. A password may contain any character unescaped, so everything from
+/// the first `://` to the last `@` is replaced.
 fn hide_url_credentials(value: &str) -> String {
     let parts = value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
     parts.map_or_else(|| value.to_owned(), |(scheme, host)| format!("{scheme}://{HIDDEN}@{host}"))

@@ -1,7 +1,7 @@
 //! Prints the controllers' metadata log and its snapshots, for `log dump` and `kafka-dump-log.sh`.
 //!
-//! The log holds passwords and SCRAM keys. So no stored byte is printed as it is: `json` names each field that may
-//! be shown, and an entry is decoded only if its checksum matches.
+//! The log holds passwords and SCRAM keys, so raw bytes are never printed. `json.rs` names each field that
+//! may be shown, and an entry is decoded only if its checksum matches.
 
 mod commit;
 mod directory;

@@ -37,8 +37,8 @@ enum Evidence {
     None,
 }
 
-/// Whether a segment belongs to a metadata log. For one that was copied elsewhere, the majority of its
-/// batches decides.
+/// Whether a segment belongs to a metadata log. If the file is outside a metadata log's directory, the
+/// majority of its batches decides.
 pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
     let resolved = resolve(file);
     let mut reader = SegmentReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
@@ -48,11 +48,11 @@ pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
     is_mostly_metadata(|| reader.next_batch())
 }
 
-/// Whether a segment belongs to a metadata log, for a caller that reads past damage. The batches after the
-/// damage count too.
+/// Whether a segment belongs to a metadata log. Unlike `is_metadata_segment`, this also counts the batches
+/// after a damaged region, so it suits a caller that reads past damage.
 ///
 /// # Errors
-/// The file cannot be read, or Apache Kafka wrote it as a metadata log.
+/// Returns an error if the file cannot be read, or is part of a metadata log that Apache Kafka wrote.
 pub fn holds_metadata(file: &Path) -> Result<bool, DumpError> {
     let resolved = resolve(file);
     let mut reader = SalvageReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
@@ -110,7 +110,7 @@ fn classify_intact(batch: &StoredBatch) -> Evidence {
         Ok(Payload::Command(records)) if is_list_of_records(&records) => Evidence::Metadata,
         Ok(Payload::Voters(_)) if has_term_as_key(batch) => Evidence::HintOfMetadata,
         Ok(Payload::Voters(_) | Payload::NoOp) => Evidence::None,
-        // It may be a kind of entry that a newer release writes.
+        // This may be a kind of entry that only a newer release knows.
         _ if has_term_as_key(batch) => Evidence::None,
         _ => Evidence::Topic,
     }

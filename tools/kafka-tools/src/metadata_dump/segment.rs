@@ -26,8 +26,7 @@ pub struct MetadataSegment {
     names: TopicNames,
     /// How far the segment is committed, or why the files around it do not show that.
     committed: Result<CommitBounds, String>,
-    /// The offset that the next entry should have. It is checked, because no checksum covers a batch's
-    /// offset.
+    /// The offset that the next entry should have. No checksum covers a batch's offset, so it is compared.
     next_offset: Option<i64>,
     /// The warning about the first returned entry that is not known to be committed.
     commit_warning: Option<String>,
@@ -37,7 +36,7 @@ impl MetadataSegment {
     /// Opens a segment. Returns `None` if it belongs to a topic.
     ///
     /// # Errors
-    /// The file cannot be read, or Apache Kafka wrote it.
+    /// Returns an error if the file cannot be read, or is part of a metadata log that Apache Kafka wrote.
     pub fn open(file: &Path) -> Result<Option<MetadataSegment>, DumpError> {
         if !is_metadata_segment(file)? {
             return Ok(None);
@@ -56,7 +55,7 @@ impl MetadataSegment {
     /// Returns the next entry, which may be damaged.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn next_entry(&mut self) -> Result<Option<EntryDump<'_>>, DumpError> {
         let Some(stored) = self.reader.next_batch()? else { return Ok(None) };
         let mut batch = BatchDump::of(stored.position, &stored.header, &stored.bytes, true);
@@ -80,7 +79,7 @@ impl MetadataSegment {
         self.reader.remaining()
     }
 
-    /// Says which of the returned entries may not be committed, if there are any.
+    /// Returns a warning if any entry that was returned so far is not known to be committed.
     pub fn commit_warning(&self) -> Option<String> {
         self.commit_warning.clone()
     }
@@ -138,7 +137,7 @@ impl EntryDump<'_> {
     /// Writes the line of the batch, and a line for each metadata record.
     ///
     /// # Errors
-    /// Writing to `out` fails.
+    /// Returns an error if writing to `out` fails.
     pub fn write_text(&self, out: &mut impl Write, line: RecordLine) -> io::Result<()> {
         out.write_all(batch_line(&self.batch).as_bytes())?;
 
@@ -157,7 +156,7 @@ impl EntryDump<'_> {
     }
 }
 
-/// The fields of any batch, then `committed` (true or null) and the decoded records in `metadata`.
+/// Serializes the usual fields of a batch, then `committed` (true or null) and the records as `metadata`.
 impl Serialize for EntryDump<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]

@@ -1,4 +1,4 @@
-//! Prints a snapshot of the metadata. It has no batches, and its records have no offsets or times.
+//! Prints a snapshot of the metadata. A snapshot has no batches, and its records have no offsets or times.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -26,7 +26,7 @@ impl SnapshotDump {
     /// Reads a `.checkpoint` file.
     ///
     /// # Errors
-    /// The file cannot be read, is damaged, or is of another format.
+    /// Returns an error if the file cannot be read, is damaged, or has another format, such as Kafka's.
     pub fn read(path: &Path) -> Result<SnapshotDump, DumpError> {
         if !path.exists() {
             return Err(DumpError::Missing { path: path.to_owned() });
@@ -38,7 +38,7 @@ impl SnapshotDump {
         }
 
         let file = SnapshotFile::read(&OsDisk, path).map_err(|error| {
-            // `DumpError::Bad` names the file itself.
+            // Leave out the path, because `DumpError::Bad` already prints it.
             let why = match error {
                 MetadataLogError::File { source, .. } => source.to_string(),
                 MetadataLogError::Malformed { what, .. } => what,
@@ -64,7 +64,7 @@ impl SnapshotDump {
     /// Writes a line for the voters and for each record.
     ///
     /// # Errors
-    /// Writing to `out` fails.
+    /// Returns an error if writing to `out` fails.
     pub fn write_text(&self, out: &mut impl Write, line: RecordLine) -> io::Result<()> {
         let prefix = if line == RecordLine::WithCommit { "| committed: true" } else { "|" };
         (0..).zip(self.items()).try_for_each(|(index, item)| item.write_line(out, prefix, index, line))

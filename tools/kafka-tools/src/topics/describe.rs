@@ -1,5 +1,4 @@
-//! `kafka-topics.sh --describe`: prints a summary of each topic and a line for each partition, in Kafka's
-//! order.
+//! `kafka-topics.sh --describe`: prints each topic's summary and a line per partition, in Kafka's order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,8 +122,7 @@ impl Printer {
         self.under_replicated || self.under_min_isr || self.at_min_isr || self.unavailable
     }
 
-    /// Prints the topic's summary, unless partitions are filtered, and then the partitions that pass the
-    /// filters.
+    /// Prints the topic's summary and its partitions. With a filter, prints only the matching partitions.
     fn print(&self, topic: &TopicDescription, configs: &[ConfigEntry]) {
         let view = &topic.view;
         let overrides: Vec<&ConfigEntry> =

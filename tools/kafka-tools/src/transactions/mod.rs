@@ -194,6 +194,7 @@ async fn abort(admin: &Admin, partition: &TopicPartition, args: &Args) -> Result
             brokers)";
         return Err(Stop::Terse(text.to_owned()));
     };
+
     let action = format!(
         "abort transaction AbortTransactionSpec(topicPartition={topic}-{index}, producerId={id}, \
          producerEpoch={epoch}, coordinatorEpoch={coordinator_epoch})"

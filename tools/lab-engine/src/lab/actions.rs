@@ -1,4 +1,5 @@
-//! Performs actions, one request at a time, and records them with their predictions.
+//! Performs *actions*, such as killing a node or cutting a link, one request at a time. Each action is
+//! recorded with its *predictions*: the effects that it is expected to have, which the hub checks later.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +113,8 @@ async fn send_to_affected(links: &BTreeMap<i32, Link>, action: &Action) -> Vec<(
     join_all(affected.into_iter().map(|(id, link)| async move { (*id, link.act(action).await) })).await
 }
 
-/// Supersedes the previous action, and keeps only the last `MAX_ACTIONS` in the recording.
+/// Makes `record` the last action, and drops the previous one's pending predictions. The recording keeps only
+/// the last `MAX_ACTIONS`.
 fn replace_last_action(state: &mut State, record: &ActionRecord) {
     if let Some(mut previous) = state.last_action.replace(record.clone()) {
         previous.supersede();
@@ -121,8 +123,8 @@ fn replace_last_action(state: &mut State, record: &ActionRecord) {
     state.recording.set("actions", &record.id.saturating_sub(MAX_ACTIONS), &());
 }
 
-/// The key of the partition to predict for. That is the producer's partition if the producer runs. Otherwise
-/// it is the best of the watched and the busy partitions, where these count, most important first:
+/// Returns the key of the partition to predict for: the producer's partition if the producer runs. Otherwise
+/// the watched and the busy partitions are ranked by these criteria, most important first:
 ///
 /// 1. The action affects one of its replicas.
 /// 2. The action's peer, or without a peer its node, is the leader.

@@ -22,7 +22,7 @@ const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESTORE_ATTEMPTS: usize = 60;
 const RESTORE_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Changes a broker's `num.replica.fetchers`. Dropping it restores the setting, as when its scenario is cancelled.
+/// A guard that changes a broker's `num.replica.fetchers`, and restores the setting when it is dropped.
 pub(super) struct FetcherThreads {
     hub: Arc<Hub>,
     broker: ConfigResource,
@@ -64,7 +64,7 @@ impl Drop for FetcherThreads {
         let (broker, original) = (self.broker.clone(), self.original);
         self.hub.spawn(async move {
             let _cleanup = cleanup;
-            // The scenario may have failed because nodes are down.
+            // Retry, because the scenario may have failed with nodes still down.
             for attempt in 1..=RESTORE_ATTEMPTS {
                 match write(&hub, &broker, original).await {
                     Ok(()) => return,
@@ -140,7 +140,8 @@ pub(super) async fn require_one_record_per_fetch(hub: &Hub, broker: i32) -> Resu
     Ok(())
 }
 
-/// Returns the thread count and the median latency in milliseconds, for the current count and four times it.
+/// Measures writes with the broker's current number of fetcher threads, and then with four times as many.
+/// Returns `(threads, median latency in ms)` for each run.
 pub(super) async fn compare(hub: &Arc<Hub>, topic: &str, broker: i32) -> Result<[(u32, u128); 2], Error> {
     topics::grow(hub, topic, PARTITIONS).await?;
     let mut fetchers = FetcherThreads::of(hub, broker).await?;
@@ -166,7 +167,7 @@ async fn latency(hub: &Hub, topic: &str) -> Result<u128, Error> {
     Ok(times[ROUNDS / 2])
 }
 
-/// Returns when all followers fetch all partitions of a topic that has just grown.
+/// Waits until the followers replicate all partitions of a topic that has just grown, by writing to each.
 pub(super) async fn await_followers(hub: &Hub, topic: &str, partitions: i32) -> Result<(), Error> {
     write_to_each(&new_producer(hub)?, topic, partitions).await
 }

@@ -85,7 +85,7 @@ pub(super) async fn move_leader(
         ))
     })?;
 
-    // In its own task, it restores the order of the replicas even if the caller is cancelled.
+    // Spawn the election, so that it restores the order of the replicas even if the caller is cancelled.
     let election = elect_as_preferred(hub.admin()?, topic.to_owned(), index, state.replicas, to);
     tokio::spawn(election).await.expect("the task is never aborted")?;
 

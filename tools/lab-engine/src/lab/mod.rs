@@ -1,4 +1,5 @@
-//! The parts of the engine that change the cluster.
+//! The `Lab` and the parts of the engine that change the cluster: actions on nodes, a built-in producer,
+//! guided scenarios, and request rules, which inject faults into client requests (see `rules.rs`).
 
 mod actions;
 mod fetchers;
@@ -87,7 +88,7 @@ impl Lab {
         lab
     }
 
-    /// What the nodes have reported.
+    /// Returns the hub, which holds what the nodes have reported.
     pub fn hub(&self) -> &Arc<Hub> {
         &self.hub
     }
@@ -130,7 +131,7 @@ impl Lab {
         self.clear_rules(None).await.ok();
         self.scenarios.cancel();
         self.hub.cleanups.close();
-        // A cluster that cannot store the change is stopped all the same.
+        // Do not wait forever: the cluster must stop even if it cannot store the restored settings.
         let _ = timeout(CLEANUP_TIMEOUT, self.hub.cleanups.wait()).await;
 
         self.hub.shutdown.cancel();
@@ -161,12 +162,12 @@ impl Lab {
         self.scenarios.list()
     }
 
-    /// Starts a guided scenario in place of the one that runs.
+    /// Starts a guided scenario, and cancels any that is running.
     pub fn start_scenario(&self, name: &str) -> Result<(), Error> {
         self.scenarios.start(name)
     }
 
-    /// How far the latest scenario has come.
+    /// Returns the progress of the latest scenario.
     pub fn scenario_progress(&self) -> Progress {
         self.scenarios.progress()
     }
@@ -198,8 +199,8 @@ impl Lab {
         self.actions.perform_together(actions).await
     }
 
-    /// Heals all nodes, and restores the preferred leaders once the cluster is healthy. With `wait`, it
-    /// returns only after that.
+    /// Heals all nodes, and restores the preferred leaders once the cluster is healthy. With `wait`, returns
+    /// only after the leaders are restored.
     pub async fn heal(&self, wait: bool) -> Result<ActionRecord, Error> {
         let record = self.act(Action::HEAL_ALL).await?;
         let restored = self.recovery.start(Vec::new());
@@ -235,7 +236,7 @@ impl Lab {
         groups::move_leader(&self.hub, topic, partition, None).await
     }
 
-    /// The owner under which brokers know this lab's rules.
+    /// Returns the id that identifies this lab to the brokers as the owner of its rules.
     pub fn rule_owner(&self) -> u64 {
         self.rules.owner
     }
@@ -277,7 +278,7 @@ impl Lab {
         self.rules.exchange_with_all().await;
     }
 
-    /// Reads the requests since [`Lab::record`]. Each broker's are in the order in which they ended.
+    /// Passes `read` the requests logged since [`Lab::record`]. Each broker's are in order of completion.
     pub fn requests<T>(&self, read: impl FnOnce(&[LoggedRequest]) -> T) -> T {
         self.rules.read_log(read)
     }

@@ -141,13 +141,12 @@ impl LabProducer {
         hub.producer = state.totals.running.then(|| state.totals.config.clone());
         hub.trace = None;
         hub.recording.set("meta", &"producer", &state.totals);
-        // The predictions of the last action assumed the producer's previous settings, so they no longer
-        // apply.
+        // The last action's predictions assumed the previous producer settings, so they no longer apply.
         hub.last_action.iter_mut().for_each(|action| action.supersede());
     }
 
-    /// Starts a write at each tick until `stop`, and then waits for those in flight. Concurrent writes use
-    /// separate producers, so that none shares a batch with another or queues behind it.
+    /// Starts a write at each tick until `stop`, and then waits for the writes in flight. Concurrent writes
+    /// use separate producers, so that none shares a batch with another or queues behind it.
     async fn produce(&self, client: &Client, config: &ProducerConfig, stop: &CancellationToken) {
         let mut ticks = interval(Duration::from_millis(config.interval_ms()));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -218,7 +217,7 @@ impl LabProducer {
         (self.hub.is_polling() && is_problem && !contradicts).then(|| (verdict.cause, verdict.text.clone()))
     }
 
-    /// Numbers a new write, and shows it as pending.
+    /// Assigns the next id to a new write, and adds the write to the recording as pending.
     fn begin(&self) -> Write {
         let mut state = self.state.lock();
         state.last_id += 1;
@@ -240,12 +239,14 @@ impl LabProducer {
         if totals.config.key() != config.key() {
             return hub.recording.set("writes", &write.id, &());
         }
+
         *totals.counts.entry(write.outcome).or_default() += 1;
         totals.acknowledged.extend(write.offset.map(|offset| (offset, value(write.id))));
         if totals.acknowledged.len() > MAX_ACKNOWLEDGED {
             totals.acknowledged.pop_first();
         }
         hub.recording.set("meta", &"producer", totals);
+
         hub.recording.set("writes", &write.id, &write);
         hub.writes.push_back(write);
         if hub.writes.len() > MAX_WRITES
@@ -265,6 +266,7 @@ impl LabProducer {
             let (write, since) = (self.state.lock().last_id, self.hub.now());
             self.hub.lock().trace = Some(self.trace_id(write));
             sleep(INSPECT_INTERVAL).await;
+
             let mut hub = self.hub.lock();
             // Use only reports from the second half of the wait. An older one may answer a poll that still
             // named the trace id of an earlier write.

@@ -44,9 +44,9 @@ pub(super) async fn read_back(
         (log.log_start?, log.high_watermark?, log.log_end?)
     };
 
-    // Keep only the records whose fate can be decided. One below the log start was deleted by retention, and
-    // one between the high watermark and the log end cannot be read yet. One at or beyond the log end is
-    // lost: it stays in the set, because the read below never finds it.
+    // Keep only the records that can be checked. Records below the log start were deleted by retention, and
+    // those between the high watermark and the log end cannot be read yet. Records at or beyond the log end
+    // are lost: they stay in the set, because the read below never finds them.
     let complete = !records.iter().any(|(offset, _)| (committed..end).contains(offset));
     records.retain(|(offset, _)| (start..committed).contains(offset) || *offset >= end);
 

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs one recovery at a time. It goes on if its caller is cancelled, and ends at the next action.
+/// Runs one recovery at a time. A recovery outlives a cancelled caller, but the user's next action aborts it.
 pub(super) struct Recovery {
     hub: Arc<Hub>,
     actions: Arc<Actions>,
@@ -37,7 +37,7 @@ impl Recovery {
         self.task.lock().take().iter().for_each(AbortHandle::abort);
     }
 
-    /// Starts to restart `nodes`, and then to restore the leaders. The future only waits for the result.
+    /// Spawns a task that restarts `nodes` and restores the leaders. The future only awaits its result.
     pub(super) fn start(&self, nodes: Vec<i32>) -> impl Future<Output = Result<(), Error>> + use<> {
         self.cancel();
         let (hub, actions) = (Arc::clone(&self.hub), Arc::clone(&self.actions));
@@ -106,7 +106,7 @@ async fn wait_until_healthy(hub: &Hub) -> Result<(), Error> {
     poll(hub, timeout, |view| view.health.problem.clone()).await
 }
 
-/// Polls the nodes until `problem` finds none.
+/// Polls the nodes until `problem` returns `None`. After `TIMEOUT`, fails with the last problem.
 pub(super) async fn wait_until(hub: &Hub, problem: impl Fn(&View) -> Option<String>) -> Result<(), Error> {
     poll(hub, |_| TIMEOUT, problem).await
 }

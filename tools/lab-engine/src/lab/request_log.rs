@@ -67,7 +67,7 @@ impl RequestLog {
 /// page has two languages.
 fn describe(request: &LoggedRequest) -> String {
     let commits = request.commits.iter().map(|it| format!("{}-{}@{}", it.topic, it.partition, it.offset));
-    // Commits name their topics already.
+    // Omit the topics if there are commits, because each commit names its topic.
     let topics = if request.commits.is_empty() { request.topics.clone() } else { Vec::new() };
     let records = request.records.iter().take(MAX_LISTED_RECORDS).map(|number| format!("#{number}"));
     let more = (request.records.len() > MAX_LISTED_RECORDS).then(|| "…".to_owned());

@@ -30,7 +30,7 @@ use crate::link::Link;
 /// The interval between polls while requests may be waiting for a quota.
 const QUOTA_INTERVAL: Duration = Duration::from_millis(40);
 
-/// A lab's id is sent as a JSON number, which many parsers read exactly only up to this value.
+/// The largest owner id of a lab. Many JSON parsers read numbers exactly only up to this value.
 const MAX_OWNER: u64 = (1 << 53) - 1;
 
 /// A broker's id and incarnation.
@@ -150,7 +150,7 @@ impl State {
         Ok(self.last_id)
     }
 
-    /// How often the brokers must be polled now, if at all.
+    /// Returns the interval at which the brokers must be polled now, or `None` if they need no polling.
     fn interval(&self, now: u64) -> Option<Duration> {
         let running = || self.entries.values().filter(|it| now < it.ends_at_ms);
         if running().any(|it| it.unassigned() > 0) {
@@ -190,8 +190,8 @@ impl Rules {
         self.find_brokers().await;
         let id = self.state.lock().insert(rule, self.hub.now())?;
 
-        // The rule is withdrawn if a running broker fails to accept it, or if no broker accepts it. A broker
-        // that is down may fail, because it gets the rule when it returns.
+        // The rule is withdrawn if a running broker fails to accept it, or if every broker fails. An error
+        // from a broker that is down is tolerated, because that broker gets the rule when it returns.
         let results = self.exchange_with_all().await;
         let is_accepted = results.iter().any(Result::is_ok);
         let is_from_running_broker =

@@ -47,7 +47,7 @@ pub enum Status {
     Cancelled,
 }
 
-/// How far the latest scenario has come.
+/// The progress of the latest scenario.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Progress {
     pub name: String,
@@ -74,7 +74,7 @@ pub(crate) struct Runner {
     rules: Arc<Rules>,
     /// To avoid a deadlock, take this lock before the hub's.
     progress: Mutex<Progress>,
-    /// The topic that the latest scenario created. The next one deletes it.
+    /// The topic that the latest scenario created. The next scenario deletes it.
     created: Mutex<Option<String>>,
 }
 
@@ -124,6 +124,7 @@ impl Runner {
         if !self.nodes_other_than(Role::Controller).starts_with(&[1, 2, 3]) {
             return Err(Error::TooFewBrokers);
         }
+
         self.update(|it| {
             *it = Progress { name: scenario.name.to_owned(), status: Status::Running, ..Progress::default() }
         });
@@ -292,7 +293,7 @@ impl Runner {
         Ok(Overload { fetchers, _load: BulkLoad(Arc::clone(&self.producer)) })
     }
 
-    /// Heals the cluster and starts the producer on a new topic `lab-NAME`, which is numbered if that exists.
+    /// Heals the cluster and starts the producer on a new topic: `lab-NAME`, or `lab-NAME-2` if that exists.
     async fn prepare(&self, replicas: i32, min_isr: u16, acks: Acks) -> Result<(), Error> {
         self.producer.stop();
         self.rules.clear(None).await?;
@@ -333,7 +334,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Reads the log back, and fails unless records are lost exactly when that is `expected`.
+    /// Reads the log back and counts the lost records. Fails unless `lost > 0` equals `expected`.
     async fn expect_loss(&self, expected: bool) -> Result<(), Error> {
         for _ in 0..READ_BACK_ATTEMPTS {
             self.hub.demand();

@@ -15,7 +15,7 @@ use super::query_cluster;
 
 /// How long a result is reused for all requests before a new query starts.
 const SHARED_FOR: Duration = Duration::from_secs(3);
-/// How long a list waits for a new response, before it makes do with the last one.
+/// How long a request waits for a running query before it falls back to the previous result.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// A response that is older than this is no longer used.
 const MAX_AGE: Duration = Duration::from_secs(10);

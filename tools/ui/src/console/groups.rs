@@ -30,8 +30,7 @@ pub(crate) struct Groups {
     #[serde(flatten)]
     page: Page<ListedGroup>,
     totals: Totals,
-    /// Whether the broker has made all its checks. Only then does a missing `problem` mean that there is
-    /// none.
+    /// Whether the broker ran all its checks. Only then does a missing `problem` mean that there is none.
     checked: bool,
     /// The worst problem of nodes, clients or partitions. It names only one partition, and may affect any group.
     shared_problem: Option<Finding>,
@@ -84,8 +83,8 @@ struct Member {
     lag: i64,
 }
 
-/// A group's position in one partition. `Name` is `&str` at first and `String` only for the rows of a
-/// response, because a group may have very many partitions.
+/// A group's position in one partition. A group may have very many partitions, so rows are built with `&str`
+/// as `Name`, and only those of the requested page are converted to `String`.
 #[derive(Default, Serialize)]
 struct Partition<Name> {
     topic: Name,

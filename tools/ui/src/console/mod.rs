@@ -1,6 +1,6 @@
-//! Reads and changes topics, records, groups and clients for the pages beside the replication view.
+//! The backend of the web UI's pages for topics, records, groups and clients.
 //!
-//! Nothing that passes through here enters the recording.
+//! None of this data enters the *recording*, the history of the cluster's state that the lab engine keeps.
 
 pub(crate) mod clients;
 pub(crate) mod findings;

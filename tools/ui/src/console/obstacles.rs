@@ -24,7 +24,7 @@ pub(super) enum Obstacle {
     Unassigned,
 }
 
-/// The first partition with an obstacle, and how many have it.
+/// One kind of obstacle, with the number of partitions that have it and the first of those partitions.
 #[derive(Serialize)]
 pub(super) struct Obstructed {
     pub(super) code: Obstacle,
@@ -48,7 +48,7 @@ pub(super) fn of_partition(
     }
 
     let (log, committed) = led(&state.observed, &state.view, &key).zip(committed)?;
-    // A growing log may have been reported before the commit.
+    // In a growing log, a commit beyond the log end may only mean that the leader's report is older.
     let is_growing = state.observed.nodes.values().any(|node| node.records_per_s.contains_key(&key));
     // A marker may lie between the group's last record and the open transaction.
     let is_at_transaction = log.unstable_from.is_some_and(|from| (from - 1..=from).contains(&committed));

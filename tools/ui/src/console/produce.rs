@@ -1,4 +1,4 @@
-//! Writes one record that a user has typed, or sends again.
+//! Writes one record from the web UI: either a new record, or a copy of an existing one.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

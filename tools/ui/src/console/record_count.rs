@@ -1,4 +1,4 @@
-//! Counts the records of a small compacted topic, whose offsets say little about their number.
+//! Counts the records of a small compacted topic. Compaction leaves gaps, so offsets do not give the count.
 
 use minikafka_lab_engine::{FIRST_VIEW_WAIT, Hub};
 use minikafka_model::batch::BatchHeader;

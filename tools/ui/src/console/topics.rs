@@ -19,7 +19,7 @@ struct Topic {
     name: String,
     partitions: usize,
     replication_factor: usize,
-    /// The status of the worst partition, and how many have it.
+    /// The status of the worst partition. `affected` is the number of partitions with that status.
     status: Option<Severity>,
     affected: usize,
     /// The number of offsets in the leaders' logs, which includes markers and what compaction has removed.
@@ -29,7 +29,7 @@ struct Topic {
     records: Option<i64>,
     /// The size of the leaders' logs.
     bytes: u64,
-    /// The partitions that `offsets` and `bytes` omit, because no leader has reported them.
+    /// The number of partitions that `offsets` and `bytes` omit, because no leader has reported them.
     unreported: usize,
     records_per_s: f64,
 }
@@ -145,7 +145,7 @@ pub(super) fn partitions<'a>(
     if rows.is_empty() { Err(Error::NotFound(format!("topic {topic:?}"))) } else { Ok(rows) }
 }
 
-/// Makes sure that the view has a topic if the cluster does, even if it was created a moment ago.
+/// Polls the nodes again if the view lacks `topic`, because it may have been created a moment ago.
 pub(super) async fn find(hub: &Hub, topic: &str) {
     hub.ensure_view().await;
     if partitions(&hub.lock(), topic).is_err() {
@@ -170,7 +170,7 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Topics, Error> 
         internal,
         partitions: topics.iter().map(|it| it.partitions).sum(),
         bytes: topics.iter().map(|it| it.bytes).sum(),
-        // The `sum` of no numbers is -0.
+        // Use `fold`, because `sum` returns -0.0 for an empty list.
         records_per_s: topics.iter().fold(0.0, |sum, it| sum + it.records_per_s),
         unhealthy: topics.iter().filter(|it| it.status != Some(Severity::Healthy)).count(),
     };
@@ -296,7 +296,7 @@ pub(crate) async fn empty(hub: &Hub, name: &str) -> Result<(), Error> {
             _ => None,
         };
         match code {
-            // The leader has deleted the records, and has waited in vain for a follower to do so.
+            // The leader has deleted the records, but timed out waiting for a follower to do so.
             Some(ErrorCode::RequestTimedOut) => lagging += 1,
             Some(ErrorCode::PolicyViolation) => {
                 return Err(Error::Conflict(format!(

@@ -25,7 +25,7 @@ use crate::console::{Listing, clients, groups, produce, records, topics};
 /// The route that searches records. It changes nothing, but is a POST because filters may quote records, and
 /// so must stay out of URLs and logs.
 pub(super) const RECORDS_PATH: &str = "/v1/records";
-/// The routes that change topics, records and groups. Any other change needs the lab.
+/// The routes that change topics, records and groups. Other changes are accepted only if the lab is enabled.
 pub(super) const EDIT_PATHS: [&str; 5] =
     ["/v1/topics", "/v1/topic", "/v1/topic/records", "/v1/group", "/v1/group/offsets"];
 /// Enough for a record of 10 MiB in base64, and for the position in each partition of a large topic.

@@ -9,7 +9,7 @@ use minikafka_command::records::batch_may_match;
 use minikafka_model::batch::{Header, Record, Records};
 use serde::Serialize;
 
-/// The first bytes of something, and its full size.
+/// The first bytes of a key, value, header or decoded text, together with its full size.
 #[derive(Serialize)]
 pub(super) struct Excerpt {
     size: usize,
@@ -33,7 +33,7 @@ pub(super) struct Field {
     format: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_id: Option<u32>,
-    /// Why it was not decoded. Any `text` is then a guess.
+    /// Why the bytes were not decoded. Any `text` is then a guess.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
     /// Why `text` may be wrong or incomplete.
@@ -99,11 +99,11 @@ impl FieldReader {
             return Verdict::NoMatch;
         }
 
-        // A key whose schema is a string is JSON in quotes.
+        // A key with a string schema decodes to a JSON string. An exact filter must match it without quotes.
         let matches_unquoted = |text: &str| {
             self.is_exact && serde_json::from_str::<String>(text).is_ok_and(|it| matches(it.as_bytes()))
         };
-        // The decoded JSON is compact, but the page shows it with spaces, and people type it so.
+        // The decoded JSON is compact, but the page shows it with spaces, so a filter may contain them.
         let matches_spaced = |text: &str| {
             filter.needle().contains(&b' ')
                 && matches(text.replace("\":", "\": ").replace(",\"", ", \"").as_bytes())

@@ -12,7 +12,7 @@ pub(super) fn is_internal(topic: &str) -> bool {
     topic == OFFSETS_TOPIC || topic == TRANSACTION_TOPIC
 }
 
-/// Replaces the key and the value with JSON. Returns false and leaves them if they are of an unknown kind.
+/// Replaces the key and the value with JSON. Returns `false` and changes nothing if they cannot be decoded.
 pub(super) fn decode(topic: &str, record: &mut Record) -> bool {
     let Some((key, value)) = to_json(topic, record) else { return false };
     record.key = Some(key.to_string().into());

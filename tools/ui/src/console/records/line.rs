@@ -60,7 +60,7 @@ pub(super) struct Producer {
 #[derive(Serialize)]
 pub(super) struct Replica {
     pub(super) broker: i32,
-    /// Whether it has the record, if the leader knows.
+    /// Whether this replica has the record, or `None` if the leader does not know.
     pub(super) holds: Option<bool>,
 }
 

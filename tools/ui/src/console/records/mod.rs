@@ -97,7 +97,7 @@ impl Scan {
         }
         logs.retain(|(_, log)| log.start < log.end);
 
-        // A partition that cannot be read is a problem only if something of it was requested.
+        // An unreadable partition is a problem only if some of its offsets were requested.
         problems.retain(|index, _| {
             let (start, end) = request.range(*index);
             start < end
@@ -202,8 +202,7 @@ impl Scan {
         let mut connection = self.connections.remove(&leader).ok_or_else(lost)?;
         let query = async { Ok(connection.query::<LogPage>("log", &params).await) };
         let response = within(leader, PAGE_TIMEOUT, query).await?;
-        // After an I/O error it is put back, because the next query on a broken connection fails at once
-        // anyway.
+        // After an I/O error, the connection is put back: if it is broken, the next query fails at once.
         self.connections.insert(leader, connection);
         let (log, batches) = response.map_err(|error| Error::Node(leader, error.to_string()))?;
 

@@ -68,8 +68,7 @@ impl Selection {
 
         // A key filter in quotes must match exactly.
         let quoted = request.key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        // That does not apply to a fragment of JSON such as `"id":"7"`, which also begins and ends with a
-        // quote.
+        // The exception is a fragment of JSON such as `"id":"7"`, which also begins and ends with a quote.
         let quoted = quoted.filter(|inner| {
             let is_json_fragment = inner.contains("\":") && !inner.starts_with(['{', '[']);
             !inner.is_empty() && !is_internal && !is_json_fragment

@@ -23,7 +23,7 @@ const PAGE_FACTOR: usize = 4;
 /// A window stops growing at this size. That limits the reading that is wasted if a scan ends inside a
 /// window.
 const WINDOW_BYTES: usize = 4 << 20;
-/// After a larger window than this, the next one shrinks.
+/// If a window turns out larger than this, the next window is smaller.
 const OVERSIZED_WINDOW_BYTES: usize = 4 * WINDOW_BYTES;
 /// The factor by which a window grows or shrinks.
 const WINDOW_FACTOR: i64 = 4;
@@ -67,8 +67,7 @@ pub(super) struct PartitionScan {
     /// The matches that have not been taken, the next first.
     matches: VecDeque<Match>,
     max_matches: usize,
-    /// The timestamp at which reading has stopped. It stands in for that of the next record while no match is
-    /// buffered.
+    /// The timestamp at which reading stopped. It gives the partition's priority while no match is buffered.
     timestamp: Option<i64>,
     page_bytes: usize,
     /// The number of offsets in a window.
@@ -139,10 +138,9 @@ impl PartitionScan {
         }
     }
 
-    /// Takes in the page that was read for [`Self::next_read`].
+    /// Advances the scan with the page that was read for [`Self::next_read`].
     pub(super) fn advance(&mut self, page: Page) {
-        // Use larger pages if this one was not enough: it had too few matches, or did not complete the
-        // window.
+        // Use larger pages if this page had too few matches, or did not complete the window.
         let is_sparse = page.matches.len() < self.max_matches;
         if (is_sparse || !self.oldest_first) && page.next < self.unread.end {
             self.page_bytes = MAX_PAGE_BYTES.min(PAGE_FACTOR * self.page_bytes);

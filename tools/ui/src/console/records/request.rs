@@ -1,4 +1,4 @@
-//! What a scan is to read, and the limits on that.
+//! The body of a request to scan a topic's records, and its validation.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub(crate) struct Request {
     ranges: Option<BTreeMap<i32, (i64, i64)>>,
     /// The id of the topic that an earlier scan read.
     pub(super) topic_id: Option<String>,
-    /// Text that the key, the value or a header's `name=value` must contain. A key in quotes must be equal.
+    /// Text that the key, the value or a header's `name=value` must contain. A quoted key must match exactly.
     #[serde(default)]
     pub(super) key: String,
     #[serde(default)]
