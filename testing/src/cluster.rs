@@ -19,7 +19,7 @@ use crate::script::When;
 
 /// The timeout for all brokers to become ready.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The first controller starts an election immediately, since there is no leader to disrupt.
+/// Node 1's backoff before a pre-vote. It is tiny, so that a new cluster elects its first leader at once.
 const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(1);
 /// How many events of each broker and controller a failed test prints.
 const PRINTED_EVENTS: usize = 30;
@@ -118,7 +118,8 @@ struct Node {
     panics: PanicScope,
 }
 
-/// An embedded cluster, which stops when dropped. If the test panics, it prints each running node's latest events.
+/// An embedded cluster, which stops when dropped. If the test panics, it prints the latest events of each
+/// running node.
 pub struct TestCluster {
     nodes: BTreeMap<i32, Node>,
     /// The broker configs that override those of each node.

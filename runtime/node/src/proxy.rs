@@ -28,7 +28,7 @@ struct Route {
     rtt: Option<Duration>,
     /// The number of [`Proxy::cut_until`] calls in progress.
     active_cuts: u32,
-    /// A connection ends when this changes.
+    /// `Proxy::disconnect` increments this, which closes all current connections.
     generation: u64,
     stopped: bool,
 }
@@ -94,12 +94,12 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// Where clients connect.
+    /// The address to which clients connect.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Sets where new connections lead. Without a target they are closed at once.
+    /// Sets the address to which new connections are forwarded. Without a target they are closed at once.
     pub fn set_target(&self, target: Option<SocketAddr>) {
         self.route.send_modify(|route| route.target = target);
     }
@@ -109,8 +109,8 @@ impl Proxy {
         self.route.send_modify(|route| route.rtt = Some(rtt));
     }
 
-    /// Returns the mean round-trip time that was really added since the last call, or `None` if none was. A timer
-    /// rounds up, so it is about a millisecond more than was set.
+    /// Returns the mean delay that was really added since the last call, or `None` if no request was delayed.
+    /// Timers round up, so the result is about a millisecond more than the configured round-trip time.
     pub fn take_measured_rtt(&self) -> Option<Duration> {
         self.delays.take_mean()
     }
@@ -132,7 +132,7 @@ impl Proxy {
         self.route.send_modify(|route| route.active_cuts -= 1);
     }
 
-    /// Returns once the port and all connections are closed.
+    /// Stops the proxy, and blocks until its port and all connections are closed.
     pub fn stop(&mut self) {
         self.route.send_modify(|route| route.stopped = true);
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {

@@ -21,15 +21,15 @@ pub struct ReadyFile {
     pub id: i32,
     /// Process id.
     pub pid: u32,
-    /// Listener name -> `host:port` as bound.
+    /// The bound `host:port` of each listener, by name.
     pub listeners: std::collections::BTreeMap<String, String>,
-    /// `host:port` of the HTTP server, if it has one.
+    /// The `host:port` of the HTTP server, if the node has one.
     pub http: Option<String>,
 }
 
 impl ReadyFile {
-    /// Writes the file as JSON: temporary file, then rename. On a full disk it overwrites the previous file,
-    /// or only logs a warning, because a node must start in order to free the disk.
+    /// Writes the JSON to a temporary file and renames that. On a full disk, it overwrites `path` in place
+    /// instead. If that fails too, it only logs a warning, because a node must start to free the disk.
     ///
     /// # Errors
     /// The directory is missing or not writable.

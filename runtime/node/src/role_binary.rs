@@ -49,7 +49,7 @@ enum ArgumentError {
 }
 
 impl RoleBinary {
-    /// The name of its file.
+    /// The file name of the binary.
     pub const fn name(self) -> &'static str {
         match self {
             RoleBinary::Broker => "minikafka-broker",
@@ -77,7 +77,7 @@ impl RoleBinary {
         let (on_wrong_role, bad_config_code) = match (&arguments.mounted, self) {
             (Some(_), _) => (OnWrongRole::Refuse, EXIT_USAGE),
             (None, RoleBinary::Controller) => (OnWrongRole::Warn, EXIT_USAGE),
-            // Scripts may rely on the code that this binary has always had.
+            // Scripts may rely on the broker's released exit code for an invalid configuration.
             (None, RoleBinary::Broker) => (OnWrongRole::Warn, EXIT_FAILURE),
         };
         match run_node(&arguments, self.roles(), on_wrong_role, run) {

@@ -44,15 +44,15 @@ pub enum SecurityError {
     Certificate(#[from] CertificateError),
 }
 
-/// The security of everything that a node serves besides the Kafka protocol. The default is none.
+/// How a node secures everything that it serves besides the Kafka protocol. The default is no security.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct NodeSecurity {
-    /// For the controller listener.
+    /// The transport of the controller listener.
     pub controllers: Transport,
-    /// For gRPC on the inter-broker listener.
+    /// The transport of gRPC on the inter-broker listener.
     pub brokers: Transport,
-    /// For the HTTP server.
+    /// Who may use the HTTP server.
     pub http: HttpAccess,
 }
 
@@ -86,8 +86,8 @@ fn controller_listener(config: &Resolved) -> String {
     bound.find(|name| names.contains(name)).or_else(|| names.first().cloned()).unwrap_or_default()
 }
 
-/// The addresses at which the node binds a listener. A broker does not bind the controller listener, so for
-/// that one these are the addresses of the controllers.
+/// Returns the addresses at which the node binds a listener. A dedicated broker does not bind the controller
+/// listener, so for that listener it returns the addresses of the controllers.
 fn addresses(config: &Resolved, listener: &str) -> Vec<String> {
     if !config.roles().controller && listener == controller_listener(config) {
         let voters = config.voters().unwrap_or_default().into_iter().map(|it| (it.host, it.port));
@@ -98,8 +98,8 @@ fn addresses(config: &Resolved, listener: &str) -> Vec<String> {
     bound.iter().filter(|it| it.name == listener).map(|it| host_port(&it.host, it.port)).collect()
 }
 
-/// Whether anyone could evade the ACLs by acting as a node on this PLAINTEXT listener. A configuration that
-/// authenticates nobody, or that trusts anonymous clients, gets only a warning.
+/// Whether anyone could evade the ACLs by acting as a node on this PLAINTEXT listener. Returns false if all
+/// listeners are PLAINTEXT or `User:ANONYMOUS` is a super user. Such a configuration gets only a warning.
 fn bypasses_authorizer(config: &Resolved, listener: &str) -> bool {
     let bound = config.listeners().unwrap_or_default();
     config.has_authorizer()
@@ -174,8 +174,8 @@ pub fn restricts_http(config: &Resolved) -> bool {
     config.is_secured() || config.get(keys::MINIKAFKA_HTTP_TOKEN).is_some()
 }
 
-/// Makes the files that this process creates unreadable to other users if the node is secured. They hold records
-/// that ACLs protect, and the keys of SCRAM users.
+/// If the node is secured, makes the files that this process creates unreadable to other users. They hold
+/// records that ACLs protect, and the keys of SCRAM users.
 pub fn protect_files(config: &Resolved) {
     if restricts_http(config) || config.is_given("minikafka.initial.scram.credentials") {
         keep_files_private();

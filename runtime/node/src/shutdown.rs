@@ -30,8 +30,8 @@ impl Shutdown {
         self.token.cancelled().await;
     }
 
-    /// Handles SIGTERM and SIGINT. The first requests shutdown; the second exits with 128 plus the signal
-    /// number.
+    /// Handles SIGTERM and SIGINT. A signal requests shutdown. If shutdown was already requested, the process
+    /// exits with 128 plus the signal number.
     ///
     /// # Errors
     /// The signal handlers cannot be installed.

@@ -1,7 +1,7 @@
 //! What every node's process does before its broker or controller starts, and after it has failed.
 //!
-//! `minikafka-broker`, `minikafka-controller` and `minikafka broker|controller|node` all call [`run_node`], so
-//! they load the same settings and log the same lines.
+//! `minikafka-broker`, `minikafka-controller` and `minikafka broker|controller|node` all call [`run_node`],
+//! so they load the same settings and log the same lines.
 
 use std::fmt::Display;
 use std::io;
@@ -32,7 +32,7 @@ pub struct NodeArguments {
     pub config: Option<PathBuf>,
     /// The key and value of each `-X`.
     pub overrides: Vec<(String, String)>,
-    /// `--supervisor`: the id of a parent process, with which the node exits.
+    /// `--supervisor`: the id of the parent process. The node shuts down when that process exits.
     pub supervisor: Option<u32>,
     /// `--mounted`: passed only by a container's entry point. The value is the name of the mounted
     /// configuration file, for error messages, or empty if there is none.
@@ -64,7 +64,7 @@ pub enum NodeError {
 /// Starts the process, and calls `run` with its configuration. `roles` are the roles that `run` performs.
 ///
 /// # Errors
-/// The supervisor has already exited, the configuration is invalid, or `run` fails. The caller prints the error.
+/// The supervisor has exited, the configuration is invalid, or `run` fails. The caller prints the error.
 pub fn run_node<E: Display>(
     arguments: &NodeArguments,
     roles: Roles,

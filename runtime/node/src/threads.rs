@@ -1,4 +1,5 @@
-//! Named threads and runtimes. Each joins the [`PanicScope`] of the thread that starts it.
+//! Starts named threads and runtimes. Each inherits the [`PanicScope`] of the thread that starts it, so that
+//! a panic in an embedded node stops that node alone.
 
 use std::future::Future;
 use std::io;

@@ -25,14 +25,14 @@ use crate::warning_limiter::WarningLimiter;
 const ALPN_HTTP2: &[u8] = b"h2";
 /// The start of `PRI * HTTP/2.0`. As the length of a Kafka frame it would be 1.3 GB.
 const HTTP2_PREFACE: &[u8] = b"PRI ";
-/// The first byte of a TLS connection.
+/// The record type of a TLS handshake, which is the first byte of a TLS connection.
 pub(crate) const TLS_HANDSHAKE: u8 = 22;
 /// How many bytes of a TLS connection are inspected. A longer ClientHello is not from a node.
 const MAX_HELLO_BYTES: usize = 4096;
 /// The longest pause between two peeks at the start of a connection. Peeking leaves the socket readable, so
 /// further bytes must be polled for.
 const MAX_PEEK_BACKOFF: Duration = Duration::from_millis(500);
-/// How many different failures are logged in one period of the [`WarningLimiter`], each once.
+/// How many distinct failures are logged in one period of the [`WarningLimiter`]. Each is logged once.
 const MAX_LOGGED_FAILURES: usize = 64;
 
 /// The end of the messages about an X.509 v1 certificate, whether it is this node's or a peer's.
@@ -122,7 +122,7 @@ impl Transport {
         self.mutual.is_some()
     }
 
-    /// Authenticates a new connection to the node at `host`. The caller limits the time.
+    /// Authenticates a new connection to the node at `host`. The caller applies a timeout.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
         let Some(mutual) = &self.mutual else { return Ok(Stream::Plain(socket)) };
         let host = host.trim_matches(['[', ']']);
@@ -139,8 +139,8 @@ impl Transport {
         })
     }
 
-    /// Authenticates an incoming connection, or logs why it is refused. The time and the number of
-    /// unfinished handshakes are limited.
+    /// Authenticates an incoming connection, or logs why it is refused. Each handshake has a timeout, and the
+    /// number of unfinished handshakes is limited.
     pub async fn accept(&self, socket: TcpStream, peer: SocketAddr) -> Option<Stream> {
         let Some(mutual) = &self.mutual else { return Some(Stream::Plain(socket)) };
         let handshake = async {
@@ -162,7 +162,7 @@ impl Transport {
         None
     }
 
-    /// Sends the connections of `listener` that authenticate to `accepted`. Never returns.
+    /// Accepts connections on `listener` forever, and passes each authenticated one to `accepted`.
     pub async fn accept_all(self, listener: Listener, accepted: mpsc::Sender<Stream>) {
         loop {
             let (socket, peer) = listener.accept().await;

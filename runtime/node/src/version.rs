@@ -27,7 +27,7 @@ pub struct ClusterVersions {
     /// The finalized level of `minikafka.version`.
     pub finalized_level: u16,
     pub nodes: Vec<NodeVersion>,
-    /// The id of the cluster's founding, from level 2 on.
+    /// The random id that the cluster got when it was created (its *founding*). Present from level 2 on.
     #[serde(default)]
     pub founding: Option<String>,
     /// The brokers that get no new replicas. Absent before 0.4.0.

@@ -13,7 +13,7 @@ pub struct VolumeSpace {
 }
 
 impl VolumeSpace {
-    /// Returns the capacity of the volume that contains `directory`, or the limit set by a disk fault.
+    /// Returns the capacity of the volume that contains `directory`, or the limit of a simulated full disk.
     ///
     /// # Errors
     /// An I/O operation fails.

@@ -29,7 +29,7 @@ impl WarningLimiter {
         Self { max_causes, max_per_cause, period: Mutex::default() }
     }
 
-    /// Logs `line`. `cause` identifies its repetitions, so it must omit details such as the peer's port.
+    /// Logs `line`. Warnings are counted by `cause`, which must therefore omit details such as a peer's port.
     pub fn warn(&self, cause: &str, line: impl fmt::Display) {
         if self.admit(Instant::now(), cause) {
             tracing::warn!("{line}");

@@ -32,7 +32,7 @@ pub struct ConfigProviders {
 }
 
 impl ConfigProviders {
-    /// Stores the setting and returns true if it configures providers.
+    /// Returns whether the setting configures providers, and stores it if it does.
     pub fn set(&mut self, key: &str, value: &str) -> bool {
         let configures_providers =
             key.strip_prefix(PROVIDERS).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
@@ -84,7 +84,7 @@ impl ConfigProviders {
         Ok(resolved + rest)
     }
 
-    /// Looks up `reference`, which is `[PATH:]KEY`, in the provider `name`. The error is the reason.
+    /// Looks up `reference`, which is `[PATH:]KEY`, in the provider `name`. An error says why that failed.
     fn look_up(
         &self,
         name: &str,
@@ -146,12 +146,13 @@ fn is_in_a_path(placeholder: &str, value: &str) -> bool {
     exists(value) || split_log_dirs(value).iter().any(|directory| exists(directory))
 }
 
-/// Checks a path against `allowed.paths` (KIP-993). As in Kafka, links are not followed first.
+/// Checks a path against `allowed.paths` (KIP-993). As in Kafka, symbolic links are not resolved.
 fn check_allowed_path(path: &str, roots: Option<&str>) -> Result<PathBuf, String> {
     if path.is_empty() {
         return Err("expected ${PROVIDER:PATH:KEY}".to_owned());
     }
     let Some(roots) = roots.filter(|roots| !roots.is_empty()) else { return Ok(path.into()) };
+
     // Remove each `..` with the component before it.
     let mut normal = PathBuf::new();
     for part in Path::new(path).components() {

@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 1 << 20;
 const TOO_LARGE: &str = "the content is larger than 1 MiB";
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An HTTP API below one URL, such as a schema registry. A response may have 1 MiB.
+/// An HTTP API below one base URL, such as a schema registry. A response is limited to 1 MiB.
 #[derive(Debug)]
 pub struct HttpService(Endpoint);
 
@@ -161,7 +161,7 @@ impl Endpoint {
         EndpointError { url: self.url.clone(), problem: problem.to_string(), is_retriable, status: None }
     }
 
-    /// Reads the content at once, if the URL names a file.
+    /// Reads the file with a blocking call. Returns `None` if the URL does not name a file.
     pub(crate) fn read_file(&self) -> Option<Result<Vec<u8>, EndpointError>> {
         let Location::File(path) = &self.location else { return None };
         Some(read_file(path).map_err(|error| self.error(error, false)))
@@ -178,7 +178,6 @@ impl Endpoint {
             }
         };
 
-        // The error for a timeout.
         let late =
             |what, limit: Duration| self.error(format!("no {what} within {} ms", limit.as_millis()), true);
         let stream = timeout(self.connect_timeout, Box::pin(connect(uri, tls))).await;

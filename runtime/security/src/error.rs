@@ -58,7 +58,7 @@ impl EndpointError {
         self.status.is_some() && self.is_retriable
     }
 
-    /// Whether the endpoint is only unavailable. Otherwise it has rejected the request.
+    /// Whether the same request may succeed later, as after a timeout or a server error.
     pub fn is_retriable(&self) -> bool {
         self.is_retriable
     }

@@ -56,7 +56,7 @@ pub async fn send(
     }
 }
 
-/// The part of a URL that stands in the request line. That of `http://host?a=1` is `/?a=1`.
+/// Returns the path and query for the request line, such as `/?a=1` for `http://host?a=1`.
 pub fn request_target(url: &Uri) -> String {
     match url.query() {
         Some(query) => format!("{}?{query}", url.path()),

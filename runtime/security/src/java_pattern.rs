@@ -13,10 +13,10 @@ const MAX_BACKTRACKS: usize = 100_000;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PatternError {
-    /// Java rejects it too, or it uses a feature that is not supported.
+    /// The expression is invalid in Java too, or uses a feature that is not supported.
     #[error(transparent)]
     Syntax(#[from] SyntaxError),
-    /// The engine cannot compile it.
+    /// The regex engine cannot compile the expression.
     #[error("it is too large, or has a look-behind that is not supported")]
     Unsupported,
     /// Matching was abandoned.
@@ -35,19 +35,19 @@ pub struct JavaPattern {
 }
 
 impl JavaPattern {
-    /// Compiles an expression as `java.util.regex.Pattern` reads it.
+    /// Compiles an expression in the syntax of `java.util.regex.Pattern`.
     ///
     /// # Errors
-    /// It is invalid or too large.
+    /// The expression is invalid or too large.
     pub fn new(source: &str) -> Result<JavaPattern, PatternError> {
         let translation = translate(source, Dialect::Java)?;
         Ok(JavaPattern { names: translation.names, ..JavaPattern::from_rust_syntax(&translation.text)? })
     }
 
-    /// Compiles an expression as Rust's engines read it.
+    /// Compiles an expression in the syntax of `fancy_regex`.
     ///
     /// # Errors
-    /// It is invalid or too large.
+    /// The expression is invalid or too large.
     pub fn from_rust_syntax(source: &str) -> Result<JavaPattern, PatternError> {
         let build = |source: &str| {
             RegexBuilder::new(source)
@@ -73,7 +73,7 @@ impl JavaPattern {
     }
 
     /// Replaces every match, as `String.replaceAll` does. A reference to a missing group stays as it is
-    /// written. Unlike in Java, `.*` does not match a second time, at the end.
+    /// written. Unlike in Java, `.*` does not also match the empty text at the end.
     ///
     /// # Errors
     /// A match takes too long.

@@ -1,10 +1,9 @@
 //! TLS and SASL for nodes and clients, configured with Kafka's keys.
 //!
 //! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the SASL exchanges
-//! without I/O. [`oauth`] obtains and validates the tokens of OAUTHBEARER. [`config_provider`] fetches secrets
-//! from variables and files. [`Resolver`] looks up the hosts to connect to, and [`http_client`] sends HTTP
-//! requests.
-//! All cryptographic primitives come from `ring` and RustCrypto.
+//! without I/O. [`oauth`] obtains and validates the tokens of OAUTHBEARER. [`config_provider`] fetches
+//! secrets from variables and files. [`Resolver`] looks up the hosts to connect to, and [`http_client`] sends
+//! HTTP requests. All cryptographic primitives come from `ring` and RustCrypto.
 
 pub mod config_provider;
 mod endpoint;

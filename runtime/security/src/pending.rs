@@ -28,8 +28,8 @@ pub enum Abandoned {
 pub struct PendingHandshakes(Mutex<Vec<(IpAddr, oneshot::Sender<()>)>>);
 
 impl PendingHandshakes {
-    /// Runs a handshake. If too many are in progress, the peer address with the most loses its oldest, so
-    /// silent connections cannot keep other clients out.
+    /// Runs a handshake. If too many are in progress, it cancels the oldest handshake of the address that has
+    /// the most, so that silent connections cannot keep other clients out.
     ///
     /// # Errors
     /// The handshake took too long or was evicted.

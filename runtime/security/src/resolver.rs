@@ -19,7 +19,7 @@ const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// A look-up that has run for this long is reported as a problem, even if earlier addresses are still known.
 const SLOW_LOOKUP: Duration = Duration::from_secs(1);
-/// Beyond this many names, all that are not being looked up are forgotten.
+/// Once the cache has more names than this, it drops all that have no look-up running.
 const MAX_NAMES: usize = 4096;
 
 type Lookup = Arc<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
@@ -113,7 +113,7 @@ impl std::fmt::Debug for Resolver {
 }
 
 impl Resolver {
-    /// The resolver of this process, which uses the operating system's.
+    /// The process-wide resolver, which looks up names through the operating system.
     pub fn system() -> &'static Resolver {
         static SYSTEM: LazyLock<Resolver> =
             LazyLock::new(|| Resolver::new(Arc::new(|host| Ok((host, 0).to_socket_addrs()?.collect()))));
@@ -137,6 +137,7 @@ impl Resolver {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip, port)]);
         }
+
         let mut name = self.refresh(host);
         let running_for = name.borrow().running_for();
         if let Some(elapsed) = running_for {
@@ -146,6 +147,7 @@ impl Resolver {
             // used.
             drop(timeout(limit, name.wait_for(|it| it.running_for().is_none())).await);
         }
+
         let name = name.borrow();
         let mut addresses = name.addresses.clone();
         addresses.iter_mut().for_each(|address| address.set_port(port));

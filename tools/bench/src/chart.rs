@@ -234,7 +234,7 @@ fn draw_labels(out: &mut String, curves: &[Curve], x: impl Fn(u64) -> f64, y: im
         curves.iter().filter_map(|curve| Some((curve, curve.points.iter().max_by_key(|it| it.x)?))).collect();
     ends.sort_by(|a, b| b.1.y.total_cmp(&a.1.y));
 
-    // Labels are placed from the top. Each stays below the previous one, and leaves space for those that follow.
+    // Place the labels from the top. Each stays below the previous one, and leaves space for the rest.
     let left = WIDTH - RIGHT;
     let mut highest = TOP;
     for (index, (curve, end)) in ends.iter().enumerate() {

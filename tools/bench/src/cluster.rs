@@ -19,8 +19,8 @@ const REMOVE_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Settings of one node, which take precedence over those of its cluster.
 pub(crate) type Overrides = Vec<(&'static str, String)>;
-/// A callback that returns a broker's own settings, given its id and client port. The cluster leaves `port + 1`
-/// free, so the settings can put a second listener there.
+/// A callback that returns a broker's own settings, given its id and client port. The cluster leaves
+/// `port + 1` free, so the settings can put a second listener there.
 pub(crate) type PerBroker<'a> = &'a mut dyn FnMut(i32, u16) -> Outcome<Overrides>;
 
 /// A cluster whose processes and data are removed when it is dropped.
@@ -29,7 +29,7 @@ pub(crate) struct BenchCluster {
     pub(crate) bootstrap: String,
 }
 
-/// Runs a benchmark so that SIGINT and SIGTERM drop its clusters.
+/// Runs a benchmark. SIGINT or SIGTERM cancels it, which drops its clusters and so removes them.
 pub(crate) fn run<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
     minikafka_command::run(async {
         let mut terminated = tokio::signal::unix::signal(SignalKind::terminate()).map_err(Failure::error)?;
@@ -140,8 +140,8 @@ pub(crate) async fn wait_for(what: &str, condition: impl AsyncFn() -> Outcome<bo
     Ok(())
 }
 
-/// Returns the pause before the next poll: a tenth of the time waited so far, within limits. A short wait thus ends
-/// promptly, and a long one polls less often.
+/// Returns the pause before the next poll: a tenth of the time waited so far, within limits. A short wait
+/// thus ends promptly, and a long one polls less often.
 fn poll_backoff(waited: Duration) -> Duration {
     (waited / 10).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL)
 }

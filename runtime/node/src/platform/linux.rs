@@ -65,11 +65,11 @@ pub fn preallocate(file: &File, len: u64) -> io::Result<()> {
     }
 }
 
-/// Allocates blocks beyond the end of a file on ext4, whose delayed allocation costs a fifth of an append.
-/// XFS does this by itself, and on tmpfs and Btrfs it would do harm.
+/// Allocates blocks beyond the end of a file, but only on ext4, where delayed allocation takes a fifth of the
+/// time of an append. XFS allocates ahead by itself, and on tmpfs and Btrfs doing so would be harmful.
 pub(crate) fn allocate_ahead(file: &File, range: std::ops::Range<u64>) {
     const EXT4_MAGIC: rustix::fs::FsWord = 0xef53;
-    /// On a disk with less free space than this many ranges, the space is left to the writes that need it.
+    /// Allocate ahead only if the disk has space for this many such ranges. Otherwise real writes need it.
     const SPARE_RANGES: u64 = 256;
     let length = range.end.saturating_sub(range.start);
     let has_space = |disk: &rustix::fs::StatFs| {
@@ -109,7 +109,7 @@ pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
     })
 }
 
-/// The anonymous resident memory of this process. Kernels before 4.5 report it only together with mapped files.
+/// The anonymous resident memory of this process. Before Linux 4.5, the result includes mapped files.
 #[cfg(target_env = "gnu")]
 pub(super) fn anonymous_bytes() -> Option<u64> {
     ["RssAnon", "VmRSS"].into_iter().find_map(|name| bytes_field("/proc/self/status", name))

@@ -30,7 +30,8 @@ pub use posix::{
 };
 pub use stats::{CpuTicks, Machine, ProcessUsage};
 
-/// Whether `SO_REUSEADDR` lets a socket bind one address of a port on which another process listens for all.
+/// Whether `SO_REUSEADDR` lets a socket bind `127.0.0.1:9092` while another process listens on
+/// `0.0.0.0:9092`.
 pub(crate) const BINDS_BESIDE_WILDCARD: bool = !cfg!(target_os = "linux");
 
 /// Whether `SO_REUSEADDR` lets two sockets bind the same address while at most one of them listens.

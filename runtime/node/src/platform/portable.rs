@@ -40,7 +40,7 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
 
-/// Would make the next read of a file go to the disk, but is not supported here.
+/// Fails on this system. On Linux, it makes the next read of a file go to the disk.
 ///
 /// # Errors
 /// Always: this system cannot evict one file.
@@ -49,7 +49,7 @@ pub fn evict_from_page_cache(_file: &File) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Returns false: POSIX does not tell the type of a file system.
+/// Returns false: POSIX does not report the type of a file system.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub fn is_tmpfs(_path: &std::path::Path) -> bool {
     false
@@ -121,7 +121,7 @@ pub fn processes_in_groups(groups: &[u32]) -> Vec<u32> {
     table.lines().filter_map(member).collect()
 }
 
-/// Other systems do not show the environment of a process, so this finds none.
+/// Returns no processes: POSIX has no way to read the environment of another process.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub fn processes_with_variable(_variable: &str) -> Vec<u32> {
     Vec::new()

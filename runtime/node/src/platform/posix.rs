@@ -6,7 +6,7 @@ use std::{io, ptr};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit, test_kill_process};
 
-/// The part of a limit on open files that really applies. macOS accepts a limit above `kern.maxfilesperproc`,
+/// Caps a limit on open files at what the system honours. macOS accepts a limit above `kern.maxfilesperproc`,
 /// but does not honour it. Every Mac allows `OPEN_MAX`.
 fn honoured(limit: u64) -> u64 {
     const OPEN_MAX: u64 = 10_240;

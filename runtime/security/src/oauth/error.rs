@@ -4,16 +4,16 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It is not a JWT.
+    /// The token is not a JWT.
     #[error("is not a JWT: {0}")]
     Malformed(&'static str),
-    /// Its algorithm is `none`.
+    /// The token's algorithm is `none`.
     #[error("is unsigned, but this listener requires a signature")]
     Unsigned,
-    /// It is signed, but the listener is configured for unsigned tokens and so has no keys.
+    /// The token is signed, but the listener is configured for unsigned tokens and so has no keys.
     #[error("is signed, but this listener is configured for unsigned tokens")]
     Signed,
-    /// Its algorithm is symmetric or unknown.
+    /// The token's algorithm is symmetric or unknown.
     #[error(
         "is signed with {0}; use one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA"
     )]
@@ -21,7 +21,7 @@ pub enum TokenError {
     /// No JWKS has been loaded yet.
     #[error("cannot be verified, because the keys are not loaded: {0}")]
     NoKeys(String),
-    /// The JWKS has no key with its id and algorithm.
+    /// The JWKS has no key with the token's key id and algorithm.
     #[error("needs the {key}, which is not in {url}")]
     UnknownKey {
         /// The algorithm and id of the key.
@@ -29,7 +29,7 @@ pub enum TokenError {
         /// The address of the JWKS.
         url: String,
     },
-    /// It was altered, or signed with another key.
+    /// The token was altered, or signed with another key.
     #[error("has a signature that does not match the {0}")]
     Signature(String),
     /// A required claim is absent or has another type.
@@ -40,21 +40,21 @@ pub enum TokenError {
         /// The type that it must have.
         expected: &'static str,
     },
-    /// Its `exp` has passed.
+    /// The token's `exp` has passed.
     #[error("of {principal} expired on {date}; the client must get a new one, or a clock is wrong")]
     Expired {
-        /// Its subject.
+        /// The token's subject.
         principal: String,
-        /// Its expiry.
+        /// When the token expired.
         date: String,
     },
-    /// Its `nbf` is in the future.
+    /// The token's `nbf`, or an unsigned token's `iat`, is in the future.
     #[error("is not valid until {0}; check the clocks and sasl.oauthbearer.clock.skew.seconds")]
     NotYetValid(String),
-    /// Its `exp` is before its `iat` or `nbf`.
+    /// The token's `exp` is before its `iat` or `nbf`.
     #[error("expires before it becomes valid")]
     NeverValid,
-    /// Its `iss` or `aud` is not the expected one.
+    /// The token's `iss` or `aud` is not the expected one.
     #[error("has the {claim} {found}, but sasl.oauthbearer.expected.{claim} is {expected:?}")]
     Mismatch {
         /// `issuer` or `audience`.
@@ -64,7 +64,7 @@ pub enum TokenError {
         /// The configured value.
         expected: String,
     },
-    /// It lacks one of these scopes.
+    /// The token lacks one of these scopes.
     #[error("does not have all scopes of unsecuredValidatorRequiredScope ({})", .0.join(" "))]
     Scope(Vec<String>),
 }

@@ -136,7 +136,8 @@ fn is_supported(algorithm: &str) -> bool {
     RSA.iter().chain(ELLIPTIC).any(|it| *it == algorithm)
 }
 
-/// Decodes a key's field as leniently as Kafka: in either base64 alphabet, with padding, line breaks or stray last bits.
+/// Decodes a key's field as leniently as Kafka does. It accepts either base64 alphabet, padding, line breaks
+/// and non-zero trailing bits.
 fn decode(text: &str) -> Option<Vec<u8>> {
     const LENIENT: GeneralPurpose =
         GeneralPurpose::new(&base64::alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));

@@ -1,4 +1,4 @@
-//! Keeps a provider's keys, and reads them again so that the provider can rotate them.
+//! Caches an identity provider's public keys (its JWKS), and refreshes them so that it can rotate them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::jwt::Jwt;
 use crate::endpoint::Endpoint;
 use crate::error::EndpointError;
 
-/// The least time between two requests that tokens with unknown keys cause. Anyone can send such a token, and
-/// could otherwise make the broker flood the provider.
+/// A token with an unknown key causes an early refresh, but no sooner than this after the previous one.
+/// Anyone can send such a token, and could otherwise make the broker flood the provider.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a starting broker waits for its first attempt.
+/// How long a starting broker waits for the first attempt to load the keys.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_USABLE_KEY: &str =
     "it has no usable signing key; expected RSA of at least 2048 bits, P-256, P-384, P-521 or Ed25519";
@@ -71,7 +71,7 @@ impl KeyCache {
         result
     }
 
-    /// Loads the keys again and again, and logs each outcome that differs from the previous one.
+    /// Refreshes the keys forever, and logs each outcome that differs from the previous one.
     async fn refresh(self: Arc<Self>) {
         let mut backoff = self.schedule.backoff;
         let mut logged = None;

@@ -1,8 +1,8 @@
 //! The OAuth 2 tokens of SASL/OAUTHBEARER (KIP-255, KIP-768).
 //!
-//! A client's [`TokenRetriever`] gets a token from the identity provider. A broker's [`TokenValidator`] checks
-//! it with the provider's public keys, without a request to the provider. [`TokenSigner`] is the provider's
-//! part, for local clusters.
+//! A client's [`TokenRetriever`] gets a token from the identity provider. A broker's [`TokenValidator`]
+//! checks it with the provider's public keys, without a request to the provider. For local clusters,
+//! [`TokenSigner`] issues tokens in place of a provider.
 
 mod error;
 mod jwks;

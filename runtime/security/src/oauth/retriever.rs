@@ -36,8 +36,8 @@ const MAX_TOKEN_BYTES: usize = 64 << 10;
 /// The source of tokens for all connections of a client.
 ///
 /// A token is used for half of its lifetime, so that a session that starts with it lasts for the other half.
-/// It is used for longer only while the endpoint fails or is slow. A request to the endpoint has its own task, so
-/// it goes on when a login stops waiting.
+/// It is used for longer only while the endpoint fails or is slow. A request to the endpoint runs in its own
+/// task, so it continues when a login stops waiting.
 #[derive(Debug)]
 pub struct TokenRetriever {
     source: Source,
@@ -146,7 +146,7 @@ struct TokenResponse {
 }
 
 impl TokenRetriever {
-    /// Loads a client's settings and its OAuthBearerLoginModule. A key has precedence over the module's option.
+    /// Loads a client's settings and its OAuthBearerLoginModule. A setting overrides the module's option.
     ///
     /// # Errors
     /// A setting is missing or invalid.
@@ -162,7 +162,7 @@ impl TokenRetriever {
     /// Like [`TokenRetriever::load`], with tokens from the application.
     ///
     /// # Errors
-    /// A setting is invalid, or names another source.
+    /// A setting is invalid, or a token endpoint is configured as well.
     pub fn with_provider(
         provider: TokenProvider,
         get: Settings<'_>,
@@ -220,11 +220,11 @@ impl TokenRetriever {
         Ok(Secret::new(oauthbearer::initial_response(token.expose(), &self.extensions)))
     }
 
-    /// Makes a later login ask for a new token, because a broker has refused this one.
+    /// Makes a renewal due within a second. Call it when a broker has refused the current token.
     #[allow(clippy::unused_async, reason = "the signature is released")]
     pub async fn expire(&self) {
         let soon = Instant::now() + MIN_REQUEST_INTERVAL;
-        // Only ever move the next request forward. `None` means at once, and is less than any `Some`.
+        // Never postpone the next request. `None` means at once, and is less than any `Some`.
         self.cache.send_modify(|cache| cache.next_request = cache.next_request.min(Some(soon)));
     }
 
@@ -236,6 +236,7 @@ impl TokenRetriever {
         let is_done = |cache: &Cache| cache.renewing_since.is_none();
         let renewing_since = cache.borrow().renewing_since;
         let has_failed = cache.borrow().failure.is_some();
+
         // Give a renewal in progress a short time to deliver a fresh token.
         if !has_failed && let Some(since) = renewing_since {
             drop(timeout_at(since + RENEWAL_WAIT, cache.wait_for(is_done)).await);
@@ -243,6 +244,7 @@ impl TokenRetriever {
         if let Some(token) = cache.borrow().valid_token() {
             return Ok(token.clone());
         }
+
         // There is no valid token, so use the outcome of the latest request. Its token is returned even if it
         // counts as expired, as a token of unknown lifetime does at once.
         drop(cache.wait_for(is_done).await);
@@ -415,7 +417,7 @@ mod tests {
         (provider, TokenRetriever::load(&get, None).unwrap())
     }
 
-    /// The clock runs during a request, because a paused one would jump to its timeout.
+    /// Advances the clock and logs in. The clock runs during the request, or it would jump to the timeout.
     async fn token_after(time: Duration, retriever: &TokenRetriever) -> Result<u32, EndpointError> {
         tokio::time::pause();
         tokio::time::advance(time).await;

@@ -58,7 +58,7 @@ impl TokenSigner {
         let der = pem::parse(pem).ok()?.into_contents();
         let pair =
             EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &SystemRandom::new()).ok()?;
-        // The first byte says that the point is not compressed.
+        // Skip the first byte, which only says that the point is not compressed.
         let point = pair.public_key().as_ref().get(1..)?;
         let (x, y) = point.split_at_checked(COORDINATE_BYTES)?;
         let kid = jwt::encode(&digest(&SHA256, point).as_ref()[..KEY_ID_BYTES]);

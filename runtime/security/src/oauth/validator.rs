@@ -116,8 +116,8 @@ impl TokenValidator {
         matches!(self.trust, Trust::Unsecured { .. })
     }
 
-    /// Loads the keys, and keeps them current in a task of this runtime. It returns within a few seconds, even
-    /// if the provider does not respond.
+    /// Loads the keys, and spawns a task that refreshes them. Returns within a few seconds, even if the
+    /// provider does not respond.
     pub async fn start(&self) {
         if let Trust::Signed { keys, .. } = &self.trust {
             keys.start().await;
@@ -213,7 +213,7 @@ fn parse_number(key: &str, value: Option<&str>, minimum: u64) -> Result<u64, Set
     number.ok_or_else(|| SetupError::invalid(key, format!("expected a number of at least {minimum}")))
 }
 
-/// Checks the token's issuer and audience. `audience` is a list with commas, of which the token needs one.
+/// Checks the token's issuer and audience. The token needs one entry of the comma-separated `audience`.
 fn check_origin(token: &Jwt<'_>, issuer: Option<&str>, audience: Option<&str>) -> Result<(), TokenError> {
     let mismatch = |claim, name, expected: &str| {
         let found = quoted(&token.strings(name).collect::<Vec<_>>().join(","));

@@ -6,7 +6,7 @@ use crate::oauth::TokenError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SaslError {
-    /// A token does not follow the mechanism's syntax.
+    /// A message does not follow the mechanism's syntax.
     #[error("malformed SASL message")]
     Malformed,
     /// The user has no credential. The name is omitted, since it may be a password in the wrong field.

@@ -68,7 +68,7 @@ impl LoginModule {
         self.0.get(name)
     }
 
-    /// Returns the options whose names start with `prefix`, without it.
+    /// Returns the options whose names start with `prefix`, with that prefix removed.
     pub fn options<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.expose())))
     }

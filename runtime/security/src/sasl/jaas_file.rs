@@ -41,7 +41,7 @@ impl JaasFile {
     }
 
     /// Returns a login module in the form of `sasl.jaas.config`, from the first of `sections` that exists.
-    /// `class` is the end of its name. Several such modules are merged, and the first value of an option wins.
+    /// It merges all modules whose name ends with `class`, and the first value of an option wins.
     ///
     /// # Errors
     /// The file cannot be read, is malformed or lacks the module. The message quotes no value.

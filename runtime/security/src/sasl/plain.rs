@@ -7,7 +7,7 @@ use super::jaas::LoginModule;
 use crate::error::SetupError;
 use crate::secret::Secret;
 
-/// Returns the client's only token.
+/// Returns the client's only SASL message, its *token*.
 pub fn token(user: &str, password: &Secret) -> String {
     format!("\0{user}\0{}", password.expose())
 }
@@ -70,7 +70,7 @@ impl Users {
         Ok(users)
     }
 
-    /// Whether nobody can log in.
+    /// Whether no user is configured.
     pub fn is_empty(&self) -> bool {
         self.spellings.iter().all(BTreeMap::is_empty)
     }

@@ -98,8 +98,7 @@ impl Server {
         lookup: impl FnOnce(&str) -> Option<ScramCredential>,
     ) -> Result<(Server, String), SaslError> {
         let parts: Vec<&str> = utf8(token)?.splitn(3, ',').collect();
-        // The message is the GS2 header (channel binding flag and authorization id), and then the `bare`
-        // part.
+        // The GS2 header (channel binding flag and authorization id) precedes the `bare` part.
         let [binding @ ("n" | "y"), authzid, bare] = parts[..] else {
             return Err(SaslError::Malformed);
         };
@@ -111,6 +110,7 @@ impl Server {
         if !authzid.is_empty() && authzid.strip_prefix("a=") != Some(name) {
             return Err(SaslError::Impersonation);
         }
+
         let credential = lookup(&user).ok_or(SaslError::UnknownUser)?;
         let nonce = format!("{client_nonce}{}", random_token());
         let challenge =
@@ -133,6 +133,7 @@ impl Server {
         if !nonce_ok || decode_base64(header)? != self.header.as_bytes() {
             return Err(SaslError::Mismatch);
         }
+
         let ScramCredential { stored_key, server_key, .. } = &self.credential;
         let transcript = format!("{},{message}", self.transcript);
         let proof = decode_base64(proof)?;
@@ -183,6 +184,7 @@ impl Client {
         if !ITERATIONS.contains(&iterations) {
             return Err(SaslError::Iterations(iterations));
         }
+
         let salted = salted_password(mechanism, password.expose().as_bytes(), &salt, iterations);
         let keys = credential(mechanism, &salted, salt, iterations);
         let message = format!("c={},r={nonce}", BASE64.encode("n,,"));

@@ -53,8 +53,8 @@ impl Converted {
         })
     }
 
-    /// Like [`Converted::new`], for an issuer. An issuer of version 1 is never converted, because it cannot
-    /// say that it is a CA.
+    /// Like [`Converted::new`], for an issuer. An issuer of version 1 is never converted, because that
+    /// version has no extension that could mark it as a CA.
     pub(super) fn issuer(original: &CertificateDer<'_>) -> Option<Converted> {
         Converted::new(original).filter(|_| !is_version_1(original))
     }

@@ -16,7 +16,7 @@ use super::system_store::StoreDefect;
 use crate::stream::Stream;
 
 const READ_BUFFER: usize = 64 << 10;
-/// How much is encrypted ahead of the socket, and so the size of the largest write.
+/// How many encrypted bytes rustls may buffer for the socket. This is also the size of the largest write.
 const WRITE_BUFFER: usize = 256 << 10;
 /// How long a rejected peer has to read the alert.
 const LINGER: Duration = Duration::from_millis(500);

@@ -48,7 +48,7 @@ struct State {
     overrides: Values,
     /// The versions of the files at the last attempt to load them.
     versions: FileVersions,
-    /// When that attempt failed, and why.
+    /// The time and the error of the last attempt, if it failed.
     failure: Option<(Instant, String)>,
 }
 
@@ -124,15 +124,15 @@ impl ListenerTls {
         let mut state = self.state.lock();
         let overrides = source.overrides(dynamic);
         if state.overrides != overrides {
-            // The keys are sorted, and those of the trust store come after those of the key store.
+            // `split_off` keeps only the `ssl.truststore.*` keys, because they sort last among `STORE_KEYS`.
             let trust_settings = |values: &Values| values.clone().split_off("ssl.truststore.");
             let replaces_trust = trust_settings(&state.overrides) != trust_settings(&overrides);
             state.overrides = overrides;
             state.failure = None;
             state.reload(source, false);
-            // The new stores failed to load, but the old trust store must not stay in use. After a restart
-            // the old one is that of the static configuration, which may admit peers that the dynamic setting
-            // was meant to exclude.
+            // If a new trust store fails to load, the old one must not stay in use. After a restart, the old
+            // one comes from the static configuration, and may admit peers that the dynamic setting was meant
+            // to exclude.
             if replaces_trust && state.failure.is_some() {
                 tracing::error!("Listener {} trusts no certificate until its stores load", source.listener);
                 state.settings = Arc::new(state.settings.trusting_nobody());

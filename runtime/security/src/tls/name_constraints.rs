@@ -112,7 +112,7 @@ fn is_host_name(name: &str, is_server: bool) -> bool {
         && !name.chars().all(|it| it.is_ascii_digit())
 }
 
-/// The common name, if it stands in for missing DNS names.
+/// Returns the common name, unless the certificate has a DNS name among its alternative names.
 pub(super) fn common_name_as_host<'a>(leaf: &'a X509Certificate<'_>) -> Option<&'a str> {
     if has_dns_name(alternative_names(leaf)?) {
         return None;

@@ -66,7 +66,8 @@ pub(super) fn check(
             continue;
         };
         let constraints = Constraints(extension.value);
-        // Java ignores the constraints of a root, so users under one have names such as `alice`.
+        // Java ignores the name constraints of a root, so its client certificates may have common names such
+        // as `alice`. For a client, the root's constraints therefore do not apply to the common name.
         let is_root = index + 1 == issuers.len();
         if (is_server || !is_root) && !constraints.permit_common_name(leaf, is_server) {
             return Err(Restriction::CommonName);

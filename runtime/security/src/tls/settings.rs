@@ -44,10 +44,10 @@ enum Level {
     Dynamic,
 }
 
-/// Whether a server asks for client certificates (`ssl.client.auth`).
+/// Whether a server requests client certificates (`ssl.client.auth`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// It does not ask.
+    /// No certificate is requested.
     None,
     /// A certificate is optional, but must be valid if it is sent.
     Requested,
@@ -179,7 +179,7 @@ impl TlsSettings {
     /// Returns the configuration for accepting connections.
     ///
     /// # Errors
-    /// The key store is missing, or the trust store that client certificates require.
+    /// There is no key store, or client certificates are requested and there is no trust store.
     pub fn server_config(&self, client_auth: ClientAuth) -> Result<ServerConfig, SetupError> {
         let identity = self.identity.clone().ok_or_else(|| {
             SetupError::missing(
@@ -244,7 +244,8 @@ fn no_usable_version() -> SetupError {
     SetupError::invalid("ssl.enabled.protocols", "ssl.protocol or ssl.cipher.suites excludes all of them")
 }
 
-/// Applies an allow list. An entry that is not built in only causes a warning, since omitting it is safe.
+/// Keeps the items of `all` that the setting `key` lists. An unsupported entry only causes a warning, since
+/// omitting it is safe. Fails if no entry is supported.
 fn retain_listed<T>(
     get: Lookup<'_>,
     key: &str,

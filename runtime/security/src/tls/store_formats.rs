@@ -1,5 +1,5 @@
-//! Decodes PEM, DER, PKCS#12 and JKS stores. The format is detected from the content, because Java also reads a
-//! PKCS#12 file whose configured type is the default, JKS.
+//! Decodes PEM, DER, PKCS#12 and JKS stores. The format is detected from the content, because Java also reads
+//! a PKCS#12 file whose configured type is the default, JKS.
 
 use std::fs::File;
 use std::io::Read;
@@ -80,7 +80,7 @@ impl Store {
         Ok(())
     }
 
-    /// Adds certificates that follow each other.
+    /// Adds one or more concatenated DER certificates.
     fn add_der(&mut self, mut bytes: &[u8]) -> Result<(), StoreError> {
         while !bytes.trim_ascii().is_empty() {
             let (rest, _) = x509_parser::parse_x509_certificate(bytes).or(Err(StoreError::Format))?;
@@ -131,7 +131,7 @@ fn decrypt_key(der: &[u8], password: &Password) -> Result<Vec<u8>, StoreError> {
             info.filter(|info| info.encryption_algorithm.pbes2().is_some()).ok_or(StoreError::Encryption)?;
         info.decrypt(&password.text).ok().map(|key| key.as_bytes().to_vec())
     };
-    // A wrong password sometimes yields valid padding.
+    // A wrong password sometimes yields valid padding, so also check that the result is a PKCS#8 key.
     key.filter(|key| pkcs8::PrivateKeyInfoRef::from_der(key).is_ok())
         .ok_or(StoreError::Password(password.key))
 }

@@ -1,7 +1,7 @@
 //! Loads the system's CAs, and remembers what was wrong with them.
 //!
-//! A defect is no error at start-up, because a configuration may never open the connection that needs these
-//! CAs. It is reported by the handshake that it makes fail.
+//! An empty or partly unreadable store is not an error at start-up, because the process may never open a
+//! connection that needs these CAs. The defect is reported when a handshake fails because of it.
 
 use std::env;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn after_place(errors: &[String]) -> String {
 impl StoreDefect {
     /// Returns the error to report for a certificate that this store has refused.
     pub(super) fn explain(&self, error: CertificateError) -> CertificateError {
-        // An empty store refuses every certificate, so it comes before any fault of this one.
+        // An empty store refuses every certificate, so report that instead of the certificate's own error.
         if matches!(self, StoreDefect::Empty { .. }) || error == CertificateError::UnknownIssuer {
             CertificateError::Other(OtherError(Arc::new(self.clone())))
         } else {
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(handshake(port, Some(&certificate)).await, Ok(()));
     }
 
-    /// Runs itself again for each case, because the environment names the system's store.
+    /// The test runs itself in a child process for each case, because the environment selects the store.
     #[tokio::test]
     async fn an_error_names_the_defect_of_the_system_store() {
         if let Ok(expected) = env::var(EXPECTED) {

@@ -133,7 +133,7 @@ impl Trust {
         }
     }
 
-    /// Looks for a path to a root that both `webpki` and Java's restrictions allow. `chain` begins with the leaf.
+    /// Finds a path to a root that both `webpki` and Java's restrictions allow. `chain` begins with the leaf.
     fn find_path(
         &self,
         peer: Peer,
@@ -182,8 +182,8 @@ impl Trust {
         }
     }
 
-    /// The originals of a path's intermediates and root, or `None` if one cannot be parsed. A copy may lack the
-    /// extensions that the restrictions are about.
+    /// Returns the originals of a path's intermediates and root, or `None` if one cannot be parsed. The
+    /// restrictions need the originals, because a converted copy may lack some name constraints.
     fn issuers_on<'a>(
         &'a self,
         path: &VerifiedPath<'_>,
@@ -232,8 +232,8 @@ fn is_version_1_root(certificate: &X509Certificate<'_>) -> bool {
                 .any(|it| it.verify_signature(key, certificate.tbs_certificate.as_ref(), signature).is_ok()))
 }
 
-/// Checks a certificate that is itself in the trust store, and so needs no issuer. Only its dates count, and
-/// a client's `extendedKeyUsage`. The callers check its key size, and a server's host name.
+/// Checks a certificate that is itself in the trust store, and so needs no issuer. Only its dates and, for a
+/// client, its `extendedKeyUsage` are checked. The callers check its key size and a server's host name.
 fn check_pinned(peer: Peer, leaf: &X509Certificate<'_>, time: UnixTime) -> Result<(), CertificateError> {
     let [not_before, not_after] = [leaf.validity().not_before, leaf.validity().not_after].map(|date| {
         UnixTime::since_unix_epoch(std::time::Duration::from_secs(date.timestamp().try_into().unwrap_or(0)))

@@ -21,7 +21,7 @@ use super::trust::{Peer, Trust};
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     pub(super) trust: Arc<Trust>,
-    /// What is wrong with `trust`, if it is the system's.
+    /// The defect of `trust`, if that is the system's store and is empty or partly unreadable.
     pub(super) store_defect: Option<StoreDefect>,
     pub(super) check_host_name: bool,
     /// Whether the common name stands in for missing DNS names. It does not with the system's CAs.

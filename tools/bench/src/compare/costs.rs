@@ -76,7 +76,7 @@ pub(super) fn costs(args: &Compare) -> Outcome {
     })
 }
 
-/// Measures two workloads for each setting of `--costs`, in turns with the baseline.
+/// Measures two workloads for each setting of `--costs`. Runs with and without the setting alternate.
 async fn measure(args: &Compare) -> Outcome<Vec<Metric>> {
     let reserve = PageReserve::new(args.volume * 1_000_000 * REPLICAS)?;
     let mut metrics = Vec::new();

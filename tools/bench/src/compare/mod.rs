@@ -1,4 +1,5 @@
-//! `minikafka bench compare`: runs the same workloads alternately on minikafka and on Apache Kafka.
+//! `minikafka bench compare`: runs the same workloads alternately on minikafka and on Apache Kafka. The
+//! cluster of each system is a *subject* of the measurement.
 
 pub(crate) mod costs;
 mod java;
@@ -26,7 +27,7 @@ use workload::{DEFAULT, Mode, SINGLE, SMALL_BATCHES, TOP_RATE, WORKLOADS, Worklo
 const HALF_RATE_FACTOR: u32 = 4;
 /// The approximate length of one round of [`warm_up`].
 const WARMUP_ROUND_SECONDS: u64 = 15;
-/// Before each workload of our client, Kafka runs it unmeasured for `--warmup` divided by this.
+/// Kafka first runs each workload unmeasured for `--warmup` divided by this, except with the Java client.
 const WORKLOAD_WARMUP_DIVISOR: u32 = 25;
 
 /// Checks the flags, runs the comparison and prints the results.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// Each record is stored by this many brokers.
 const REPLICAS: u32 = 3;
-/// A cluster that stores this share of the disk's own rate is bound by the disk.
+/// A cluster counts as disk-bound if its replicas together write at least this fraction of the disk's rate.
 const BOUND_SHARE: f64 = 0.8;
 /// One MiB, so that a segment takes `segment_mib` writes.
 const WRITE_BYTES: usize = 1 << 20;

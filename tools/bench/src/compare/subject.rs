@@ -242,8 +242,8 @@ async fn create_staggered(client: &Client, segment_bytes: u64) -> Outcome {
         [("segment.bytes", &*segment), ("retention.bytes", &*retention), ("file.delete.delay.ms", "0")];
     topic::create_if_missing(client, TOPIC, &TopicShape::default(), &configs).await?;
 
-    // Round n writes a sixth of a segment to each of the first n partitions, so partition 0 gets five sixths and
-    // partition 5 none. The last round instead adds the retained size to all six.
+    // Round n writes a sixth of a segment to each of the first n partitions, so partition 0 gets five sixths
+    // and partition 5 none. The last round instead adds the retained size to all six.
     let producer = client.producer();
     for partitions in 1..=PARTITIONS {
         let is_last_round = partitions == PARTITIONS;

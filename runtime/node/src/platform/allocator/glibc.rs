@@ -12,13 +12,13 @@ use crate::platform::linux::anonymous_bytes;
 
 /// The number of arenas per core that glibc allows by default.
 const ARENAS_PER_CORE: u16 = 8;
-/// The most arenas by default. It bounds the threads of [`shrink_arenas`].
+/// The upper limit on the default number of arenas. It bounds how many threads [`shrink_arenas`] starts.
 const MAX_ARENAS: u16 = 64;
 /// Freeing at least 64 KiB makes glibc check whether the arena can shrink.
 const SHRINKING_BLOCK_BYTES: usize = 64 << 10;
 /// The stack of each thread of [`shrink_arenas`].
 const SHRINKING_STACK_BYTES: usize = 64 << 10;
-/// Only a larger block gets a mapping of its own.
+/// Only blocks of at least this size get a mapping of their own.
 const MMAP_THRESHOLD_BYTES: c_int = 32 << 20;
 /// How much free space an arena keeps at its end before it shrinks.
 const TRIM_THRESHOLD_BYTES: c_int = 256 << 20;
@@ -93,10 +93,10 @@ pub(super) fn trim(arenas: u16) {
 
 /// Frees a block in every arena.
 ///
-/// `malloc_trim` skips the free space at the end of each arena but the first: up to 64 MiB each, and most of what
-/// a burst leaves. Only `free` returns that space, and only a thread of that arena can allocate there. A new thread
-/// gets an unused arena while there is one, and then each arena in turn. So twice as many threads as arenas reach
-/// them all, if none exits before the last has started.
+/// `malloc_trim` skips the free space at the end of each arena but the first. That is up to 64 MiB per arena,
+/// and most of what a burst leaves. Only `free` returns that space, and only a thread of that arena can
+/// allocate there. A new thread gets an unused arena while there is one, and then each arena in turn. So
+/// twice as many threads as arenas reach them all, if none exits before the last has started.
 fn shrink_arenas(arenas: u16) {
     // Each thread waits for a read lock before it exits, so the write lock keeps them all alive until the
     // loop has ended.
@@ -115,7 +115,7 @@ fn shrink_arenas(arenas: u16) {
                 // The process is out of threads, and its other work needs them more.
                 return;
             }
-            // A new thread passes over an arena that is locked, so they go one at a time.
+            // A new thread skips an arena that is locked, so start the threads one at a time.
             let _ = has_freed.recv();
         }
     });
@@ -154,7 +154,7 @@ mod tests {
         }
     }
 
-    /// Runs itself again, to have the allocator to itself.
+    /// The test runs itself again in a child process, so that no other test uses the allocator.
     #[test]
     fn a_trim_reaches_the_arenas_of_idle_and_of_exited_threads() {
         const ALONE: &str = "MINIKAFKA_TEST_ALLOCATOR";

@@ -15,8 +15,8 @@ pub fn raise_malloc_thresholds() {
     glibc::keep_freed_memory(glibc::mallopt);
 }
 
-/// Starts a thread that returns freed memory to the kernel, which [`raise_malloc_thresholds`] would keep for
-/// ever. Call it once in the `main` of a node, before other threads start.
+/// Starts a thread that returns freed memory to the kernel. After [`raise_malloc_thresholds`], malloc would
+/// otherwise keep that memory forever. Call it once in the `main` of a node, before other threads start.
 pub fn start_malloc_trimmer() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     trimmer::start();

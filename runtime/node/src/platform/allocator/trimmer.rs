@@ -17,7 +17,7 @@ const SLACK_BYTES: u64 = 8 << 20;
 
 pub(super) fn start() {
     let arenas = glibc::limit_arenas();
-    // Without threads the node cannot start either, and it reports that itself.
+    // Ignore the error: if no thread can be spawned, the node fails to start and reports that itself.
     let _ = spawn_named("malloc-trimmer", move || {
         let mut trimmer = Trimmer::new(Usage::now());
         loop {
@@ -83,8 +83,8 @@ mod tests {
 
     const IDLE: Duration = Duration::from_millis(100);
 
-    /// Returns the indexes of the checks that trim. Each gives the CPU time since the previous one, and the live
-    /// and resident MiB. A trim leaves `fragmented` MiB beside the live ones.
+    /// Returns the indexes of the checks that trim. A check is the CPU time since the previous check, the
+    /// live MiB and the resident MiB. After a trim, `fragmented` MiB stay resident besides the live ones.
     fn trims(checks: &[(Duration, u64, u64)], fragmented: u64) -> Vec<usize> {
         let usage = |live: u64, resident: u64| Usage { live: live << 20, resident: resident << 20 };
         let mut trimmer = Trimmer::new(usage(1, 5));
