@@ -115,7 +115,7 @@ impl ReadTotals {
         self.bytes += length(record.key.as_ref()) + length(record.value.as_ref());
     }
 
-    /// Formats [`READ_COLUMNS`]. The rates cover `took`, the time since the last report, which includes `rebalance`.
+    /// Formats [`READ_COLUMNS`]. `took` is the time since the last report, and includes `rebalance`.
     pub fn report(&mut self, took: Duration, rebalance: Duration) -> String {
         let (records, bytes) = std::mem::replace(&mut self.reported, (self.records, self.bytes));
         let new_mib = (self.bytes - bytes) as f64 / MIB;

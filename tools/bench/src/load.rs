@@ -24,12 +24,12 @@ use tokio::time::Instant;
 
 use crate::latency::Latencies;
 
-/// The most records in a group, and the size at which a group ends.
+/// A group ends once it has this many records, or `GROUP_BYTES` bytes of values.
 const GROUP_RECORDS: usize = 128;
 const GROUP_BYTES: u64 = 32 << 10;
 /// Random values repeat after this many bytes, which is more than a batch usually holds.
 const RANDOM_BYTES: usize = 1 << 20;
-/// The latest that a record can be due. It keeps the schedule of a tiny rate from overflowing.
+/// The latest send time of a record, from the start. It keeps the schedule of a tiny rate from overflowing.
 const MAX_SCHEDULE_SECONDS: f64 = 1e9;
 
 /// A workload: which records to send, how many and how fast.
@@ -95,7 +95,7 @@ pub enum Amount {
     For(Duration),
 }
 
-/// Keys that are the numbers below `count`, which is at least 1.
+/// How record keys are chosen among the numbers below `count`, which is at least 1.
 #[derive(Debug, Clone, Copy)]
 pub enum Keys {
     InTurn { count: u64 },
@@ -124,7 +124,7 @@ pub enum Values {
     Drawn(Vec<Bytes>),
     /// Each of these in turn.
     Cycled(Vec<Bytes>),
-    /// 0, 1, 2 ...
+    /// The record's number as text: 0, 1, 2 and so on.
     Numbers,
 }
 
@@ -375,7 +375,8 @@ async fn send_one(
     Ok(Sent { due, bytes, delivery })
 }
 
-/// Sends as many records as the producer's buffer takes, in groups that share one clock reading.
+/// Sends the workload in groups that share one clock reading. Only the producer's buffer limits how many
+/// records are unacknowledged.
 async fn send_in_groups(
     producer: &Producer,
     load: &Load,

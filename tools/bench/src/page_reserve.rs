@@ -1,4 +1,4 @@
-//! Keeps the cost of memory constant while a benchmark's log grows.
+//! Keeps the cost of writing to new page-cache pages constant while a benchmark's log grows.
 //!
 //! A virtual machine with free page reporting returns unused memory to its host within seconds. The next
 //! access to such a page is several times slower than a normal write to the page cache. A log's speed then

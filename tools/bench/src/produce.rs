@@ -21,8 +21,7 @@ use crate::{topic, warmup};
 pub const MIB: f64 = 1_048_576.0;
 const MAX_PAYLOAD_FILE_BYTES: u64 = 1 << 30;
 
-/// Runs the benchmark and prints its results. If it created the topic, it deletes it, unless `--keep` is
-/// given.
+/// Runs the benchmark and prints its results. Without `--keep`, a topic that it created is deleted again.
 pub(crate) fn produce(args: &Produce) -> Outcome {
     let load = load(args)?;
     let created = Cell::new(false);
@@ -39,12 +38,14 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         }
         Ok(())
     });
+
     // Explain a failure now, because finding its cause may need the topic, which is deleted below.
     let explain = |failure: Failure| args.target.connection().explain(failure);
     let measured = measured.map_err(explain);
     if !created.get() || args.shape.keep {
         return measured;
     }
+
     // A second runtime deletes the topic even after Ctrl-C.
     let removed =
         run(async { topic::remove(&connect(&args.target.connection(), &[]).await?, args.topic()).await });

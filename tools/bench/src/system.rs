@@ -24,12 +24,12 @@ pub(crate) enum Running {
 
 impl Running {
     /// Starts three brokers and three controllers with the settings in `set`. Also returns when the processes
-    /// were started.
+    /// were started, for measuring the start-up time.
     pub(crate) async fn start(system: System, set: &[(&str, String)]) -> Outcome<(Running, Instant)> {
         Running::start_with(system, 3, set, &mut |_, _| Ok(Vec::new())).await
     }
 
-    /// Starts three brokers and the controllers. Also returns when the processes were started.
+    /// Like `start`, with a given number of controllers and with settings for individual brokers.
     pub(crate) async fn start_with(
         system: System,
         controllers: u16,

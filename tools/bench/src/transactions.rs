@@ -86,7 +86,7 @@ async fn measure(args: &Transactions) -> Outcome<Vec<Metric>> {
         let running = start(system).await?;
         let warmup = if system == System::Kafka { args.warmup } else { args.duration / 2 };
         for workload in workloads.repeat(2) {
-            // Six runs share the time of the warm-up.
+            // Each of the three workloads runs twice, so each run gets a sixth of the warm-up time.
             errln!("  warming up, {}: {:.0}", workload.name(), run(&running, workload, warmup / 6).await?);
         }
         subjects.push((system, running));

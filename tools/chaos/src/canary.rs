@@ -17,13 +17,13 @@ use crate::error::Error;
 use crate::health::{Pending, require};
 use crate::workload::Workload;
 
-/// The partition whose followers move.
+/// The partition that maintenance reassigns to other followers.
 pub(crate) const MOVED: i32 = 0;
 /// The partition that a second writer keeps busy, so that every fetch finds new records in it. Maintenance
 /// does not touch its replicas, so its write latency shows whether the machine is overloaded.
 pub(crate) const BUSY: i32 = 1;
-/// The partition with both small and large records. The large ones exceed what a follower or a consumer
-/// fetches of one partition.
+/// The partition with both small and large records. The large ones exceed the per-partition fetch limit of
+/// followers and consumers.
 pub(crate) const MIXED: i32 = 2;
 /// A size limit for batches and requests that admits the large records.
 pub(crate) const MAX_BATCH_BYTES: &str = "4000000";

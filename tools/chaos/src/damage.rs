@@ -19,7 +19,7 @@ pub(crate) enum Method {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Damage {
     pub(crate) method: Method,
-    /// Relative to the node's data directory.
+    /// The file's directory, relative to the node's data directory.
     pub(crate) directory: String,
     /// How the file's name ends.
     pub(crate) suffix: &'static str,
@@ -28,7 +28,7 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
-    /// Applies the damage and says where. Returns `None` if no matching file has any content.
+    /// Applies the damage and returns a description of it, or `None` if no matching file has any content.
     pub(crate) fn apply(&self, data: &Path) -> io::Result<Option<String>> {
         let mut files = files_with_suffix(&data.join(&self.directory), self.suffix)?;
         files.retain(|path| path.metadata().is_ok_and(|metadata| metadata.len() > 0));

@@ -13,9 +13,9 @@ use crate::verdict::Verdict;
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Event<'a> {
-    /// A configuration key has no effect.
+    /// A configuration key has no effect, or a fault was skipped because the nodes do not support it.
     Warning {
-        /// The key and the reason.
+        /// The text of the warning.
         message: &'a str,
     },
     /// The topics exist and the faults begin.

@@ -53,8 +53,7 @@ pub(crate) enum Fault {
         node: i32,
         how: Shutdown,
     },
-    /// Damages a file of a partition. The broker is shut down for that as `how` says, or keeps running with
-    /// `None`.
+    /// Damages a file of a partition. If `how` is set, the broker is down meanwhile.
     DamageBroker {
         node: i32,
         how: Option<Shutdown>,
@@ -133,7 +132,7 @@ pub(crate) struct FullDisk {
     pub(crate) nodes: Vec<i32>,
     /// The space that is left at first.
     pub(crate) free_bytes: u64,
-    /// The time from when no space is left until the operator acts.
+    /// How long the disks stay completely full before the operator acts.
     pub(crate) full_ms: u64,
     /// How to restart the first node while its disk is full, if at all.
     pub(crate) restart: Option<Shutdown>,
@@ -152,7 +151,7 @@ pub(crate) enum Remedy {
 /// A power loss of all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Blackout {
-    /// The nodes in the order of their start.
+    /// Each node with what it loses, in the order in which the nodes start again.
     pub(crate) losses: Vec<(i32, PowerLoss)>,
     /// The replication factor of the scratch topic.
     pub(crate) replicas: usize,
@@ -173,7 +172,7 @@ pub(crate) struct SecondFault {
     pub(crate) choices: [(u32, u64); 2],
 }
 
-/// What happens during a repair.
+/// The second fault, which happens during the repair. The *source* is the replica that the repair copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Interruption {
     KillSource,
@@ -186,7 +185,7 @@ pub(crate) enum Interruption {
 /// A change by the operator that counts as a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Deletes this share of the acknowledged records of a partition, in percent.
+    /// Deletes this percentage of a partition's remaining acknowledged records.
     DeleteRecords { topic: &'static str, percent: u8 },
     /// Sets a config of `topic`, or of all brokers with `None`. The previous change is undone first.
     AlterConfig { topic: Option<&'static str>, key: &'static str, value: &'static str },

@@ -74,8 +74,8 @@ async fn poll_while_advancing(
     }
 }
 
-/// Checks that a group's committed `offsets` have reached the end of each partition of [`ARCHIVE`]. The
-/// position of the consumer that follows the end of the log stands for that end.
+/// Checks that a group's committed `offsets` have reached the end of each partition of [`ARCHIVE`]. That end
+/// is taken from the position of the consumer that tails the partition.
 fn check_group(name: &str, offsets: &BTreeMap<i32, Offset>, partitions: &[Partition]) -> Result<(), Pending> {
     partitions.iter().filter(|partition| partition.topic == ARCHIVE).try_for_each(|partition| {
         let index = partition.index;
@@ -159,7 +159,7 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Checks that every replica has committed the leader's whole log, and that the consumer has reached its end.
+    /// Checks that every replica has committed the leader's entire log, and that the consumer has read it.
     fn check_committed_and_read(&self, partition: &Partition) -> Result<(), Pending> {
         let name = format!("{}-{}", partition.topic, partition.index);
         let replicas = self.replicas(&partition.topic, partition.index);
@@ -259,7 +259,7 @@ pub(crate) struct Monitor<'a> {
     pub(crate) admin: Admin,
     /// The time that the cluster gets to recover.
     pub(crate) timeout: Duration,
-    /// Whether the nodes have `minikafka.replica.straggler.ms`.
+    /// Whether the run sets `minikafka.replica.straggler.ms` on the nodes.
     pub(crate) removes_stragglers: bool,
 }
 

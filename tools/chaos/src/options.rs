@@ -61,7 +61,7 @@ pub enum FaultKind {
     PauseAll,
     /// Each node runs for a tenth of the time.
     StarveCpu,
-    /// The disk that all nodes share takes no writes.
+    /// Disk writes stall on all nodes at once, as on a shared disk.
     StallDisk,
     /// One node is stopped cleanly in a healthy cluster.
     StopOne,
@@ -94,7 +94,7 @@ impl FaultKind {
 pub struct Options {
     /// The `minikafka` executable that runs the nodes.
     pub program: PathBuf,
-    /// The run creates a directory of its own in this one.
+    /// The directory in which the run creates its data directory.
     pub parent_dir: PathBuf,
     /// Determines the schedule.
     pub seed: u64,

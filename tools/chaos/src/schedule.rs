@@ -33,7 +33,8 @@ const LATE_START_MS: u64 = 1500;
 
 const MAX_INT: &str = "2147483647";
 const MAX_LONG: &str = "9223372036854775807";
-/// Values at and beyond the limits, by topic and key. None of them may lose a record or fail a client.
+/// Config values at and beyond the limits, by topic (`None` for all brokers) and key. None of them may lose a
+/// record or fail a client.
 const EXTREME_CONFIGS: &[(Option<&str>, &str, &[&str])] = &[
     (Some(OPERATED), "compression.type", &["gzip", "zstd", "lz4"]),
     (Some(OPERATED), "file.delete.delay.ms", &["0", MAX_LONG]),
@@ -109,7 +110,7 @@ impl Schedule {
         }
     }
 
-    /// Returns the next round that has a fault of a selected kind, without its other faults.
+    /// Returns the next round. If `only` is set, it removes all other kinds of faults and skips empty rounds.
     pub(crate) fn next_round(&mut self) -> Round {
         loop {
             let Some(mut round) = self.pending.pop() else {
@@ -139,7 +140,7 @@ impl Schedule {
         }
         self.pending.shuffle(&mut self.rng);
 
-        // Rounds are taken from the end, so the second half begins with maintenance and ends with the ordinary events.
+        // Rounds are popped from the end, so maintenance runs first and the ordinary events run last.
         if !is_first {
             self.pending.push(Round::of([self.maintenance()]));
             let ordinary = self.ordinary_rounds();

@@ -61,7 +61,7 @@ impl Records {
     }
 }
 
-/// The partition, the offset and the number in the value of a record.
+/// A record's partition, its offset, and the number at the start of its value.
 type WrittenRecord = (i32, Offset, u64);
 
 /// A scratch topic, with the records that must survive in it.
@@ -73,7 +73,7 @@ pub(crate) struct Scratch<'a> {
     sent: u64,
     /// The committed records that must still have a copy.
     required: BTreeSet<WrittenRecord>,
-    /// For each partition, the offset below which none may be assigned again.
+    /// The end offset of each partition's committed records. No lower offset may be assigned again.
     committed_ends: BTreeMap<i32, Offset>,
     /// The violations of the first rule: each has the number of records without a copy, and a description.
     deleted: Vec<(u64, String)>,
@@ -172,7 +172,7 @@ impl<'a> Scratch<'a> {
         Ok(written)
     }
 
-    /// Requests once that a config is set or removed.
+    /// Sends one request to set a config, or to remove it if `value` is `None`.
     pub(crate) async fn try_configure(&self, key: &str, value: Option<&str>) -> Result<(), Pending> {
         let change = value.map_or(ConfigChange::Unset, |value| ConfigChange::Set(value.to_owned()));
         let resource = ConfigResource::Topic(self.name.clone());
@@ -279,7 +279,7 @@ impl<'a> Scratch<'a> {
         Ok(())
     }
 
-    /// Requests once that the topic is deleted.
+    /// Sends one request to delete the topic.
     pub(crate) async fn try_delete(&self) -> Result<(), Pending> {
         let response = self.monitor.admin.delete_topics(std::slice::from_ref(&self.name)).await;
         accepted(response, Some(ErrorCode::UnknownTopicOrPartition))
@@ -295,7 +295,7 @@ impl<'a> Scratch<'a> {
         self.reused.clear();
     }
 
-    /// Deletes the topic, unless it has findings, for which its files are evidence.
+    /// Deletes the topic. If a rule was violated, it keeps the topic instead, because its files are evidence.
     pub(crate) async fn finish(self) -> Result<(), Error> {
         if !self.has_findings() {
             poll(self.monitor.timeout, async || self.try_delete().await).await?;

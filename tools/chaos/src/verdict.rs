@@ -67,8 +67,8 @@ pub struct Verdict {
     pub deleted_copies: Findings,
     /// Offsets of committed records of scratch topics that were assigned again.
     pub reused_offsets: Findings,
-    /// Errors, duplicates, stalls and ISR shrinks that maintenance caused repeatedly, and leaders that a sleep or a
-    /// shared disk stall moved repeatedly.
+    /// Errors, duplicates, stalls and ISR shrinks that maintenance caused repeatedly, and leaders that a
+    /// sleep or a shared disk stall moved repeatedly.
     pub disruptions: Findings,
     /// Writes that failed for good, and consumer errors that no retry resolves.
     pub fatal_client_errors: Findings,

@@ -72,7 +72,7 @@ const LEADER_ACK: Settings = &[("linger.ms", "0"), ("acks", "1")];
 const PACED: Settings = &[("linger.ms", "1")];
 const PACED_64K: Settings = &[("batch.size", "65536"), ("linger.ms", "1")];
 
-/// How many records of 1 KiB fill a batch of 16 KiB, and one of 64 KiB. The headers leave no space for one more.
+/// How many records of 1 KiB fit into a batch of 16 KiB, and into one of 64 KiB, together with the headers.
 pub(super) const RECORDS_PER_16K_BATCH: u64 = 15;
 pub(super) const RECORDS_PER_64K_BATCH: u64 = 63;
 /// How many different values a workload with compression draws from.

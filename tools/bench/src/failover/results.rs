@@ -109,7 +109,7 @@ impl EventResult {
         }
     }
 
-    /// What follows the event's name, such as ` on minikafka, straggler.ms=30`.
+    /// Returns the text that follows the event's name, such as ` on minikafka, straggler.ms=30`.
     fn subject(&self) -> String {
         let system = self.system.as_ref().map(|name| format!(" on {name}"));
         let setting = self.straggler_ms.map(|ms| format!(", straggler.ms={ms}"));

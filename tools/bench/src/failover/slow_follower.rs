@@ -1,7 +1,7 @@
-//! Measures the latency of writes while a follower stutters or is frozen.
+//! Measures the latency of writes while a follower is frozen, or *stutters*: it stops for 400 ms each second.
 //!
-//! Writes follow a fixed schedule, and each is timed from when it was due. A writer that waited for every response
-//! would count a stall of ten seconds as one slow write.
+//! Writes follow a fixed schedule, and each is timed from when it was due. A writer that waited for every
+//! response would count a stall of ten seconds as one slow write.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const FAULT_SECONDS: u64 = 12;
 const STUTTER: Duration = Duration::from_millis(400);
 const WARM_UP_WRITES: u32 = 300;
 
-/// Starts a cluster of `system`, and measures each event of a follower with each value of `--straggler-ms`.
+/// Starts a cluster of `system`, and measures each follower fault with each value of `--straggler-ms`.
 pub(super) async fn measure(args: &Failover, system: System) -> Outcome<Vec<EventResult>> {
     let (cluster, _) = Running::start(system, &borrow_keys(&args.node_config)).await?;
     let settings: Vec<Option<u16>> = if system == System::Kafka || args.straggler_ms.is_empty() {

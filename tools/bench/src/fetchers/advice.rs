@@ -105,9 +105,9 @@ fn recommended<'a>(curve: &[&'a CellResult], system: System) -> &'a CellResult {
     cheapest(&|rate| rate.max >= slowest_run && !is_clearly_beaten(rate))
 }
 
-/// Whether measuring again could change the advice. That is so if several cells compete for it, and the runs
-/// of one of them disagree. The competitors are the advised cell, and each cell whose fastest run is near the
-/// best rate.
+/// Whether measuring again could change the advice, because there are several contenders and the runs of one
+/// of them disagree. The contenders are the advised cell and each cell whose fastest run is near the best
+/// rate.
 fn is_uncertain(advised: &CellResult, curve: &[&CellResult], system: System) -> bool {
     let best = curve.iter().map(|cell| median_rate(cell, system)).fold(0.0, f64::max);
     let may_suffice =
@@ -117,8 +117,8 @@ fn is_uncertain(advised: &CellResult, curve: &[&CellResult], system: System) -> 
     contenders.len() > 1 && contenders.iter().any(|cell| is_noisy(cell, system))
 }
 
-/// Whether `cell` is the advice of its curve. There is no advice if the curve has only one cell, or if other
-/// programs disturbed it.
+/// Whether `cell` is the recommended cell of its curve. Returns false if the curve has only one cell, or if
+/// other programs disturbed the measurement.
 pub(super) fn is_advised(cell: &CellResult, curve: &[&CellResult], system: System) -> bool {
     let is_best = std::ptr::eq(recommended(curve, system), cell);
     is_best && curve.len() > 1 && disturbing_load(curve).is_none()
@@ -186,7 +186,7 @@ fn disturbing_load(curve: &[&CellResult]) -> Option<f64> {
     curve.iter().filter(|cell| is_disturbed(cell)).map(|cell| cell.other_load_percent).reduce(f64::max)
 }
 
-/// Advises on each curve that was measured for the system. Only minikafka's bottleneck is known.
+/// Returns the advice for each curve that was measured on `system`. A bottleneck is known only for minikafka.
 pub(super) fn advise(cells: &[CellResult], system: System) -> Vec<Advice> {
     let advice = |curve: &Vec<&CellResult>| {
         let cell = recommended(curve, system);
@@ -201,7 +201,7 @@ pub(super) fn advise(cells: &[CellResult], system: System) -> Vec<Advice> {
     curves(cells).iter().filter(|curve| curve[0].rate(system).is_some()).map(advice).collect()
 }
 
-/// Advises the settings of `cell`, which is the best of its curve.
+/// Formats the advice to use the settings of `cell`, which is the recommended cell of its curve.
 fn advice_text(cell: &CellResult, curve: &[&CellResult], system: System) -> String {
     if let Some(load) = disturbing_load(curve) {
         return format!(

@@ -1,4 +1,5 @@
-//! One combination of parameters, and the samples of a catch-up under it.
+//! A *cell* is one combination of the benchmark's parameters. It is measured in *catch-ups*, in which an
+//! empty follower copies a topic from two leaders.
 
 use std::time::Duration;
 

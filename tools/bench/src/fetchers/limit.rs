@@ -24,7 +24,7 @@ pub(super) fn is_disturbed(cell: &CellResult) -> bool {
     cell.other_load_percent >= OTHER_LOAD_PERCENT && cell.figures.cpu_percent.median >= FULL_PERCENT
 }
 
-/// The measurements of one combination.
+/// The measurements of one cell.
 #[derive(Debug, Clone, Copy)]
 struct Measured {
     /// The configured threads for each of the two leaders.

@@ -1,4 +1,4 @@
-//! The report's sections on fetcher threads and on fetches in flight.
+//! The report's sections on fetcher threads and on fetches in flight. `advice.rs` defines *cell* and *curve*.
 
 use super::advice::{curves, is_advised};
 use super::page::charts;

@@ -1,11 +1,11 @@
 //! `minikafka bench fetchers`: measures follower catch-up by threads, fetches in flight, round-trip time,
 //! partitions and fetch size.
 //!
-//! A *cell* is one combination of these parameters, and a *curve* is the cells that differ only in their threads.
-//! A *subject* is a cluster under test: minikafka's, and with `--kafka` also Kafka's.
+//! A *cell* is one combination of these parameters, and a *curve* is the cells that differ only in their
+//! threads. A *subject* is a cluster under test: minikafka's, and with `--kafka` also Kafka's.
 //!
 //! In a *catch-up*, a follower with empty replicas copies a topic from two leaders. After all curves, a last
-//! measurement delays only one of the leaders, to show whether a slow leader holds back the other's partitions.
+//! measurement delays one leader, to show whether a slow leader holds back the other leader's partitions.
 
 mod advice;
 mod cell;
@@ -35,7 +35,7 @@ use threads::{IdleLoad, wait_until_idle};
 
 /// Without `--volume`, the first runs of a curve copy as much as they can in this time.
 const FIRST_RUN_TIME: Duration = Duration::from_millis(1200);
-/// If the rates of a curve's runs disagree, they are repeated for these multiples of [`FIRST_RUN_TIME`] in turn.
+/// While a curve's rates disagree, its runs are repeated with these multiples of [`FIRST_RUN_TIME`].
 const RERUN_FACTORS: [u32; 2] = [2, 4];
 /// The defaults of `--time-budget`.
 const DEFAULT_BUDGET: Duration = Duration::from_secs(5 * 60);
@@ -84,7 +84,7 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
     Ok(())
 }
 
-/// Starts the clusters, measures one curve after another and then the slow leader, and returns the results of both.
+/// Starts the clusters, and measures one curve after another and then the slow leader.
 async fn measure(args: &Fetchers, cells: &[Cell]) -> Outcome<(Vec<CellResult>, SlowSource)> {
     let started = Instant::now();
     let default_budget = if args.kafka { DEFAULT_BUDGET_WITH_KAFKA } else { DEFAULT_BUDGET };
@@ -153,8 +153,8 @@ fn median_rates_text(results: &[CellResult]) -> String {
     Vec::from_iter(results.iter().map(|cell| format!("{:.0}", cell.figures.mb_per_s.median))).join(", ")
 }
 
-/// Configures a cluster for a cell, and warms it up if the topic or the follower's process is new. Kafka repeats
-/// catch-ups until `--warmup` has passed, and minikafka does one.
+/// Configures a cluster for a cell, and warms it up if the topic or the follower's process is new. Kafka
+/// repeats catch-ups until `--warmup` has passed, and minikafka does one.
 async fn configure_and_warm_up(args: &Fetchers, subject: &mut Subject, cell: &Cell) -> Outcome {
     let needs_warmup = subject.configure(cell, args.topic_mb()).await?;
     if !needs_warmup {
@@ -173,8 +173,8 @@ async fn configure_and_warm_up(args: &Fetchers, subject: &mut Subject, cell: &Ce
     }
 }
 
-/// Measures the catch-up rate and the write latency of each cell of a curve. The catch-ups are repeated with twice
-/// the volume while they disagree, as far as the topic allows and time remains for the `later_cells`.
+/// Measures the catch-up rate and the write latency of each cell of a curve. If the rates disagree, the
+/// catch-ups are repeated with two and then four times the time limit, unless they copied the complete topic.
 async fn measure_curve(
     args: &Fetchers,
     subjects: &[Subject],
@@ -191,7 +191,7 @@ async fn measure_curve(
 
     let first_attempt_time = started.elapsed();
     let time_for_later_cells = first_attempt_time / curve.len() as u32 * later_cells;
-    // Measure again with longer runs, but only if the later cells still fit into the budget afterwards.
+    // Measure again only if the `later_cells` still fit into the time budget afterwards.
     for factor in RERUN_FACTORS {
         let has_time = started.elapsed() + first_attempt_time * factor + time_for_later_cells < time_left;
         if has_time && runs.iter().any(|runs| needs_more_volume(runs)) {
@@ -207,7 +207,7 @@ async fn measure_curve(
     Ok(by_cell.map(|((cell, runs), steady)| summarize(cell, runs, steady, other_load_percent)).collect())
 }
 
-/// Runs each cell of a curve on each subject. They take turns, so that a machine whose speed drifts favours none.
+/// Runs each cell of a curve on each subject. The runs alternate, so that drifting speed favours none.
 struct CurveRunner<'a> {
     args: &'a Fetchers,
     /// Each cell with each subject, cell by cell. The results have the same order.
@@ -239,12 +239,12 @@ impl<'a> CurveRunner<'a> {
             self.begin_turn(cell, subject).await?;
             subject.explained(subject.steady_latency().await).await
         };
-        // The threads hardly change the latency, so only a comparison of fetches in flight needs repeated runs.
+        // The thread count hardly changes the latency, so repeat the runs only to compare fetches in flight.
         let repeat = if self.args.in_flight.len() > 1 { self.args.repeat.into() } else { 1 };
         alternate(&self.turns, repeat, run).await
     }
 
-    /// Gives the subject the cell's number of threads. With `--kafka`, it then waits until both clusters are idle.
+    /// Sets the cell's thread count on the subject. With `--kafka`, then waits until both clusters are idle.
     async fn begin_turn(&self, cell: &Cell, subject: &Subject) -> Outcome {
         subject.explained(subject.set_threads(cell.threads).await).await?;
         if self.args.kafka {
@@ -258,12 +258,12 @@ fn rates(runs: &[CatchUp]) -> Vec<f64> {
     runs.iter().map(CatchUp::mb_per_s).collect()
 }
 
-/// Whether longer runs could help: the rates disagree, and some run ended before it had copied the complete topic.
+/// Whether longer runs could help: the rates disagree, and some run did not copy the complete topic.
 fn needs_more_volume(runs: &[CatchUp]) -> bool {
     !Summary::of(&rates(runs)).is_some_and(advice::agree) && runs.iter().any(|run| !run.is_complete)
 }
 
-/// Builds a cell's result. `runs` and `steady` have minikafka's runs first, and then Kafka's if it was measured.
+/// Builds a cell's result. In `runs` and `steady`, index 0 is minikafka, and index 1 is Kafka if it ran.
 fn summarize(
     cell: &Cell,
     runs: &[Vec<CatchUp>],

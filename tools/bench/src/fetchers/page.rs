@@ -1,4 +1,5 @@
-//! Renders the results as a self-contained HTML page.
+//! Renders the results of `bench fetchers` as a self-contained HTML page. A *cell* is one measured
+//! combination of parameters.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -97,7 +97,7 @@ impl CellResult {
         format!("{} ms, {} partitions, {fetch_size}{hash}", self.rtt_ms, self.partitions)
     }
 
-    /// Names the limit of a response, and that of a partition unless it is the default.
+    /// Describes the size limit of a response, and the limit per partition unless that is the default.
     pub(super) fn fetch_size(&self) -> String {
         let responses = format!("{} responses", size(self.response_bytes));
         if self.partition_bytes == DEFAULT_PARTITION_BYTES {

@@ -51,7 +51,7 @@ pub(super) struct Subject {
     pub(super) system: System,
     running: Running,
     client: Client,
-    /// The proxy before each leader's replication listener, which adds the same delay to either system.
+    /// The proxy in front of each leader's replication listener. It adds the same delay to either system.
     proxies: Vec<Proxy>,
     follower_listeners: Overrides,
     /// The static settings that the follower's current process was started with.
@@ -66,8 +66,7 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// Starts the cluster with a proxy before each leader, and the follower with the settings of the `first`
-    /// cell.
+    /// Starts the cluster and the leaders' proxies. The follower gets the settings of the `first` cell.
     pub(super) async fn start(system: System, args: &Fetchers, first: &Cell) -> Outcome<Subject> {
         let mut settings = vec![
             ("log.initial.task.delay.ms", "100".to_owned()),
@@ -119,7 +118,7 @@ impl Subject {
         explained(outcome, self.running.bootstrap()).await
     }
 
-    /// Applies a cell's parameters, and returns whether the topic or the follower's process is new.
+    /// Applies one combination of parameters, and returns whether the topic or the follower's process is new.
     pub(super) async fn configure(&mut self, cell: &Cell, topic_mb: u64) -> Outcome<bool> {
         let settings = cell.static_settings(self.system);
         let needs_restart = settings != self.follower_settings;

@@ -1,4 +1,5 @@
-//! Formats the results for a terminal: the advice, a small table for each response size, and on request every figure.
+//! Formats the results of `bench fetchers` for a terminal: the advice, a small table for each response size,
+//! and with `--verbose` every figure. `advice.rs` defines *cell* and *curve*.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

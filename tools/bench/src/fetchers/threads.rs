@@ -8,7 +8,7 @@ use minikafka_node::platform;
 /// The unit in which the kernel counts the time of each core.
 const TICK: Duration = Duration::from_millis(10);
 const LOAD_SAMPLE_TIME: Duration = Duration::from_millis(300);
-/// The clusters count as idle up to this share of the machine. Heartbeats and empty fetches take less.
+/// The clusters count as idle up to this percentage of all CPU time. Heartbeats and empty fetches take less.
 const IDLE_PERCENT: f64 = 10.0;
 const MAX_IDLE_WAIT: Duration = Duration::from_secs(10);
 
@@ -54,7 +54,7 @@ impl IdleLoad {
     }
 }
 
-/// Waits until the clusters have finished what their last run has started, so that neither slows the other.
+/// Waits until the clusters are idle, so that work left from one's last run does not slow down the other.
 pub(super) async fn wait_until_idle(pids: &[u32]) {
     let started = Instant::now();
     while IdleLoad::sample(pids).await.clusters > IDLE_PERCENT && started.elapsed() < MAX_IDLE_WAIT {}

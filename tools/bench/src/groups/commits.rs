@@ -1,4 +1,4 @@
-//! Offset commits per second. Each client has its own group and connection, and one commit in flight.
+//! Measures offset commits per second. Each client has its own group and connection and one commit in flight.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use minikafka_command::{Failure, Outcome};
 use super::subject::{Subject, group_ids, offsets};
 
 /// Lets `clients` clients commit for `duration`, and returns their commits per second. Fails unless each
-/// group ends with its last commit.
+/// group's stored offset is then the one that its client committed last.
 pub(super) async fn rate(subject: &Subject, clients: u16, duration: Duration) -> Outcome<f64> {
     let mut committers = Vec::new();
     for group in group_ids("commits", false).take(clients.into()) {

@@ -1,4 +1,4 @@
-//! The time from a leader election in the offsets topic until the new coordinator serves its groups.
+//! Measures the time from a leader election in the offsets topic until the new coordinator serves its groups.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The time from the last member joining a stable group until every member has its new assignment.
+//! Measures the time from when a member joins a stable group until every member has its new assignment.
 
 use std::time::Instant;
 

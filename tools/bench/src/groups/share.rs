@@ -1,4 +1,4 @@
-//! Records per second that the members of a share group acquire and accept, from a topic that is filled first.
+//! Measures how many records per second a share group acquires and accepts from a topic that is filled first.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

@@ -23,7 +23,7 @@ use crate::topics::BROKERS;
 
 /// The segment size of the scratch topic: a third of [`BALLAST`], and more than a batch of [`OVERFLOW`].
 const SEGMENT_BYTES: &str = "820000";
-/// The content of the scratch topic's first partition, which the operator can give up.
+/// The records in the scratch topic's first partition, which the operator can delete to free space.
 const BALLAST: Records = Records { count: 500, bytes: 5000, per_batch: 40 };
 const BALLAST_BYTES: u64 = BALLAST.count * BALLAST.bytes as u64;
 /// The offset before which the operator deletes the ballast. It lies inside one of the last batches.

@@ -1,12 +1,13 @@
-//! The chaos scenario for routine maintenance: it moves followers, adds a partition, deletes records and changes
-//! configs on a healthy cluster, without changing a leader. No client may get an error or stall, and no ISR may
-//! shrink.
+//! The chaos scenario for routine maintenance: it moves followers, adds a partition, deletes records and
+//! changes configs on a healthy cluster, without changing a leader. No client may get an error or stall, and
+//! no ISR may shrink. Any of these is a *disruption*.
 //!
-//! With the short timers of a run, an overloaded machine also causes errors, stalls and shrinks. A disruption is
-//! therefore reported only if an untouched partition on the same brokers stayed fast, and if a second attempt is
-//! disrupted too. The scenario counts as passed only if an attempt had no disruption at all.
+//! With the short timers of a run, an overloaded machine also causes disruptions. They are therefore reported
+//! only if an untouched partition on the same brokers stayed fast, and if a second attempt is disrupted too.
+//! The scenario counts as passed only if an attempt had no disruption at all.
 //!
-//! Meanwhile, one partition gets records of 1.1 MB among small ones, and another has new records at every fetch.
+//! The clients are in `canary.rs`. They write records of 1.1 MB among small ones to one partition, and keep
+//! another so busy that it has new records at every fetch.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use crate::scratch::{Records, Scratch};
 use crate::workload::accepted;
 
 const MAX_ATTEMPTS: u32 = 4;
-/// A write to the untouched partition that takes this long means that the machine is overloaded. It is half of
+/// The machine counts as overloaded if a write to the untouched partition takes this long, which is half of
 /// `replica.lag.time.max.ms`.
 pub(super) const MAX_BASELINE: Duration = Duration::from_millis(500);
 /// The delay on the leader's replication traffic. It keeps a write waiting for its acknowledgement at all
@@ -129,7 +130,7 @@ impl<'a> Injector<'a> {
         })
     }
 
-    /// Creates the topic on the plan's three brokers, takes [`MOVED`] off the spare one, and writes the old records.
+    /// Creates the topic on the plan's three brokers, takes [`MOVED`] off the spare one, and fills the topic.
     async fn create_filled_topic(&self, leader: &Node, plan: &Maintenance) -> Result<Scratch<'a>, Error> {
         let throttled = format!("{MOVED}:{}", leader.id);
         let configs = [
@@ -143,7 +144,7 @@ impl<'a> Injector<'a> {
         Ok(topic)
     }
 
-    /// Performs the plan while the leader's replication is delayed, and returns what the canary clients noticed.
+    /// Performs the plan while the leader's replication is delayed. Returns what the canary clients noticed.
     async fn observe_maintenance(
         &self,
         leader: &Node,
@@ -207,7 +208,7 @@ impl<'a> Injector<'a> {
         Ok(())
     }
 
-    /// Reassigns [`MOVED`] to `replicas`, and waits until the leader, which is the first of them, has the new ISR.
+    /// Reassigns [`MOVED`] to `replicas`, and waits until the leader, `replicas[0]`, has the new ISR.
     async fn move_followers(&self, topic: &Scratch<'_>, replicas: &[i32]) -> Result<(), Error> {
         let Monitor { workload, admin, timeout, .. } = self.monitor;
         let leader = self.cluster.node(replicas[0])?;
@@ -221,7 +222,7 @@ impl<'a> Injector<'a> {
         .await
     }
 
-    /// Reads the leader's events, and returns its proposals to remove a lagging follower from an ISR of the topic.
+    /// Returns the events in which the leader proposed to remove a lagging follower from an ISR of the topic.
     async fn isr_shrinks(&self, leader: &Node, topic: &str) -> Result<Vec<String>, Pending> {
         let mut shrinks = Vec::new();
         let mut after = 0;

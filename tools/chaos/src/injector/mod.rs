@@ -188,8 +188,7 @@ impl<'a> Injector<'a> {
         self.record_fault_as(fault.kind(), fault, detail);
     }
 
-    /// Like [`Self::record_fault`], but with a given kind, because a fault may turn out to be of another kind than
-    /// scheduled.
+    /// Like [`Self::record_fault`], for a fault that may turn out to be of another kind than scheduled.
     fn record_fault_as(&self, kind: FaultKind, fault: &Fault, detail: Option<String>) {
         let verdict = &mut self.monitor.recorder.lock().verdict;
         verdict.faults += 1;

@@ -36,8 +36,8 @@ const STARVED_SLICES: usize = 10;
 const SETTLE_MS: u64 = 1500;
 
 impl Injector<'_> {
-    /// Performs an event on a healthy cluster. If the nodes do not support it, it is skipped, unless `--only`
-    /// is set.
+    /// Performs an event on a healthy cluster. An event that the nodes do not support is skipped, or is an
+    /// error with `--only`.
     pub(super) async fn ordinary_event(&self, fault: &Fault, event: OrdinaryEvent) -> Result<(), Error> {
         self.monitor.wait_until_healthy().await?;
         self.record_fault(fault, None);
@@ -97,8 +97,8 @@ impl Injector<'_> {
         Ok(partitions.map(|it| (it.index.0, it.clone())).collect())
     }
 
-    /// Performs an event beside new clients. Returns when the event has ended, the clients were served and
-    /// the cluster is healthy.
+    /// Performs an event while new clients start. Returns when the event has ended, the clients were served
+    /// and the cluster is healthy.
     async fn perform_event(&self, event: OrdinaryEvent) -> Result<(), Error> {
         let number = self.scratch_topics.replace(self.scratch_topics.get() + 1);
         let newcomers = &Newcomers::new(self.monitor.workload, format!("new-{number}"));
@@ -214,7 +214,7 @@ impl Injector<'_> {
     }
 }
 
-/// Keeps the longest time by which a timer was late, which shows how busy the machine is.
+/// Runs a timer forever, and stores in `longest` the most that it was late. That shows the machine's load.
 async fn measure_timer_delay(longest: &mut Duration) {
     const INTERVAL: Duration = Duration::from_millis(50);
     loop {

@@ -59,7 +59,7 @@ struct RepairState {
 }
 
 impl Injector<'_> {
-    /// Damages the first replica of a new partition, interrupts its repair, and checks that no record is lost.
+    /// Damages the first replica of a new partition, interrupts its repair, and checks for lost records.
     pub(super) async fn second_fault(&self, fault: &Fault, plan: &SecondFault) -> Result<(), Error> {
         let victim = self.cluster.node(plan.replicas[0])?;
         // The repair must still be unfinished when the second fault comes. The repair of a partition's only
@@ -97,7 +97,8 @@ impl Injector<'_> {
             scratch.configure(THROTTLED_REPLICAS, None).await?;
         }
 
-        // A source that was only killed returns with all its records. The other interruptions can leave no intact copy.
+        // A killed source returns with all its records. After any other interruption, no intact copy may be
+        // left, so the repair is allowed to block.
         let may_block = plan.then != Interruption::KillSource;
         let is_blocked = self.wait_for_repair(&scratch, may_block).await?;
         scratch.check_copies().await;
@@ -117,7 +118,7 @@ impl Injector<'_> {
         Ok(())
     }
 
-    /// Waits until the repair of the victim's replica is in `stage`, and returns whether that happened in time.
+    /// Waits until the repair of the victim's replica is in `stage`. Returns false after a timeout.
     async fn wait_for_repair_stage(&self, stage: &str, scratch: &Scratch<'_>, victim: &Node) -> bool {
         let is_in_stage = async || {
             let state = fetch_state(self.cluster, victim).await?;
@@ -136,7 +137,7 @@ impl Injector<'_> {
                 self.start(source).await?;
             }
             Interruption::WipeSource => {
-                // The other topics lose a replica too. They must survive that, so their ISRs must be full first.
+                // The other topics lose a replica too. To survive that, they need full ISRs first.
                 self.monitor.wait_until_healthy().await?;
                 self.shut_down(source, Shutdown::Kill).await?;
 
@@ -207,8 +208,8 @@ impl Injector<'_> {
     }
 }
 
-/// Flips a bit in a running broker's segment, and says where. The two random numbers of `choice` select the file and
-/// the bit. Returns `None` if there was nothing to damage.
+/// Flips a bit in a running broker's segment. The two random numbers of `choice` select the file and the bit.
+/// Returns a description of the damage, or `None` if there was nothing to damage.
 async fn flip_bit(
     scratch: &mut Scratch<'_>,
     node: &Node,
