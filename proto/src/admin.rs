@@ -8,7 +8,7 @@ use crate::cluster::{
     admin_response,
 };
 
-/// A command of a client for the active controller.
+/// A client's admin command, which the active controller executes.
 pub trait AdminCommand: Send + 'static {
     /// The response type.
     type Answer: Send + 'static;

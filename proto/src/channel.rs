@@ -120,7 +120,7 @@ pub async fn connect_with<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     endpoint.connect_with_connector(connector).await.map_err(ConnectError::Failed)
 }
 
-/// Like [`connect`], for a caller that speaks HTTP/2 itself. The error is its innermost cause.
+/// Like [`connect`], for a caller that speaks HTTP/2 itself. The error is the message of the innermost cause.
 pub async fn connect_stream(address: &str, transport: &Transport, limit: Duration) -> Result<Stream, String> {
     // The handshake below returns no identity, so the node and the cluster id are never compared.
     let anyone = Node::Controller(address.to_owned());

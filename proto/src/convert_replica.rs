@@ -11,14 +11,14 @@ use crate::replica::{Diverging, FetchPartition, Hello, PartitionData, PartitionK
 /// Why a message between brokers is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// An id that is not sixteen bytes long.
+    /// An id is not sixteen bytes long.
     #[error("{field} has {len} bytes, expected 16")]
     Id {
         field: &'static str,
-        /// Its length.
+        /// The actual length in bytes.
         len: usize,
     },
-    /// A number below zero.
+    /// An offset or a partition index is negative.
     #[error("{field} must not be negative, got {value}")]
     Negative { field: &'static str, value: i64 },
     /// A required field is absent.

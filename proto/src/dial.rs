@@ -75,7 +75,7 @@ pub struct Target {
     /// If set, the only IP address to try.
     socket: Option<SocketAddr>,
     accepts_any_controller: bool,
-    /// Is notified when a TCP connection is made.
+    /// A timeout that is notified of each TCP connection that is made.
     observer: Option<Arc<ResponseTimeout>>,
 }
 
@@ -128,7 +128,7 @@ impl Target {
         Target { observer: Some(observer), ..self }
     }
 
-    /// Runs `handshake` on connections to the node's IP addresses, and returns the first that confirms the node.
+    /// Runs `handshake` at each of the node's IP addresses, and returns the first connection to that node.
     pub(crate) async fn dial<T, F>(&self, handshake: impl Fn(Stream) -> F) -> Result<Reached<T>, DialError>
     where
         F: Future<Output = Result<(T, Option<Identity>), BoxError>>,

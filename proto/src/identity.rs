@@ -38,7 +38,7 @@ pub(crate) struct Identity {
     pub(crate) copy_name: Option<String>,
 }
 
-/// The response of `node`, if the request is for its identity.
+/// Builds the response of `node` to an identity query. Returns `None` for any other request.
 pub fn identify(
     request: &FactsRequest,
     cluster: &ClusterId,

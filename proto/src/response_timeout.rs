@@ -1,8 +1,8 @@
-//! The timeout for diagnostic queries, which gives a slow node more time than a silent one.
+//! The timeout for opening a diagnostics connection, which gives a slow node more time than a silent one.
 //!
-//! A query on a new connection takes several round trips, called steps here. With 500 ms per step, a node
-//! that shows no sign of life is given up after about 500 ms. A node that has responded by then gets 1500 ms
-//! in total, so that a busy or distant node is not reported as down.
+//! Connecting takes several round trips, called steps here. With 500 ms per step, a node that shows no sign
+//! of life is given up after about 500 ms. A node that has completed the TLS handshake by then gets 1500 ms
+//! in total, so that a busy or distant node is not reported as down. The call itself has its own timeout.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-/// The round trips of a query on a new connection: the TLS handshake, the identity check and the call.
+/// The number of steps that are allowed once the node has responded.
 const STEPS: u32 = 3;
 /// The extra wait after a timeout without a TCP connection. A caller that is starved of CPU may see its timer
 /// fire before it sees the connection.

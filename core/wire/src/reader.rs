@@ -9,7 +9,7 @@ use crate::{Problem, WireError};
 /// (thousands of topics with one-letter names) take 17.
 pub const MEMORY_PER_BYTE: usize = 20;
 
-/// Memory any message may take, however short.
+/// The bytes of memory that any message may take, on top of those that its length allows.
 pub const MEMORY_FLOOR: usize = 4096;
 
 /// The type of a length field in versions that are not flexible.

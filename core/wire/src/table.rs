@@ -1,5 +1,4 @@
-//! Describes the fields of each message at run time, for the documentation, the sample generator and the
-//! tests.
+//! Describes the fields of each message at run time, for the sample generator and the tests.
 
 use std::fmt;
 
@@ -30,7 +29,7 @@ pub enum Type {
     Bytes,
     /// Record batches. They are encoded like bytes, but null is read as empty and never written.
     Records,
-    /// Elements with their number before them.
+    /// A count, followed by that many elements.
     Array(&'static Type),
     /// A nested structure.
     Struct(&'static Table),
@@ -50,7 +49,7 @@ pub struct Field {
     pub nullable: Versions,
     /// The tag of a tagged field, which is written only if it differs from its default.
     pub tag: Option<u32>,
-    /// Its default as written in the table; without one it is zero, empty or absent.
+    /// The default as written in the table. Without one, the default is zero, empty or null.
     pub default: Option<&'static str>,
 }
 
@@ -59,7 +58,7 @@ pub struct Field {
 pub struct Table {
     /// The name of the Rust struct.
     pub name: &'static str,
-    /// Its fields; those with a tag come at the end of the bytes, in the order of their tags.
+    /// The fields. Tagged fields are encoded last, in the order of their tags.
     pub fields: &'static [Field],
 }
 

@@ -37,7 +37,7 @@ pub struct Writer {
     copy_limit: usize,
     /// Whether a tagged field is being written.
     in_tag: bool,
-    /// The first thing that could not be written; reported by `finish`.
+    /// The error for the first value that was too long. `finish` returns it.
     failure: Option<WireError>,
     /// The first error code other than NONE in the message.
     error_code: i16,
@@ -164,7 +164,7 @@ impl Writer {
         }
     }
 
-    /// A text, or null.
+    /// Writes a nullable string.
     pub fn string(&mut self, text: Option<&str>) {
         if !self.flexible {
             return self.short_string(text);
@@ -186,7 +186,7 @@ impl Writer {
         self.buffer.put_slice(text.unwrap_or_default().as_bytes());
     }
 
-    /// The byte before a nullable structure. Null is 0 in a tagged field, and -1 elsewhere.
+    /// Writes the byte before a nullable structure. Null is 0 in a tagged field, and -1 elsewhere.
     pub(crate) fn present(&mut self, present: bool) {
         self.int8(match (present, self.in_tag) {
             (true, _) => 1,
@@ -195,12 +195,12 @@ impl Writer {
         });
     }
 
-    /// The length before bytes.
+    /// Writes the length of a byte string, or null.
     pub(crate) fn bytes_length(&mut self, length: Option<usize>) {
         self.length(length, "bytes");
     }
 
-    /// The number before the elements of an array, or null.
+    /// Writes the length of an array, or null.
     pub(crate) fn count(&mut self, count: Option<usize>) {
         self.length(count, "elements");
     }
@@ -231,11 +231,10 @@ impl Writer {
         self.buffer[start..].rotate_left(size);
     }
 
-    /// The finished frame with its four length bytes in front.
+    /// Fills in the length prefix, and returns the frame.
     ///
     /// # Errors
-    /// The first text, byte string or array that did not fit its length field, or a frame beyond 2^31 - 1
-    /// bytes.
+    /// A string, byte string or array did not fit its length field, or the frame exceeds 2^31 - 1 bytes.
     pub fn finish(mut self) -> Result<Frame, WireError> {
         let len = self.position() - LENGTH_PREFIX_BYTES;
         if len > i32::MAX as usize {

@@ -24,7 +24,7 @@ static AHEAD_MS: AtomicI64 = AtomicI64::new(0);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockOffset {
-    /// Negative if it is behind.
+    /// Negative if the wall clock is behind the system's.
     pub ahead_ms: i64,
 }
 

@@ -41,7 +41,8 @@ impl ClusterIdentity {
     }
 }
 
-/// The directories of the successors from which the operator lets this node take its id back.
+/// Reads `minikafka.force.registration.over`: the directory ids of the successors from which this node may
+/// take its id back.
 ///
 /// # Errors
 /// An entry is not a directory id.

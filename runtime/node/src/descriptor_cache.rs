@@ -33,8 +33,8 @@ use crate::io_monitor::{IoKind, IoMonitor};
 use crate::os_disk::{OsDisk, OsFile};
 use crate::platform::sync_file_system;
 
-/// How often an open closes an idle file and tries again when the process is out of descriptors. One retry is
-/// not enough, because a new network connection can take the freed descriptor first.
+/// How many times an open closes an idle file and retries, when the process is out of descriptors. One retry
+/// is not enough, because a new network connection can take the freed descriptor first.
 const OPEN_RETRIES: usize = 16;
 
 /// The operating system's disk, with a limit on the descriptors that idle files hold.

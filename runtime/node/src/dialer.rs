@@ -1,5 +1,5 @@
-//! Remembers what a node has learned from connecting to each `host:port`: the IP address that worked, how long
-//! a handshake may take, and what is wrong with the name.
+//! Remembers what a node has learned from connecting to each `host:port`: the IP address that worked, how
+//! long a handshake may take, and what is wrong with the name.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ const MAX_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// How long an address error is reported after it last occurred. A node that needs the connection keeps
 /// retrying, which refreshes the error. An older error is for a connection that is no longer needed.
 const ERROR_LIFETIME: Duration = Duration::from_secs(3);
-/// Beyond this many addresses, all are forgotten.
+/// When the history has more entries than this, it is cleared.
 const MAX_ENTRIES: usize = 4096;
 
 /// A node's address does not lead to it.

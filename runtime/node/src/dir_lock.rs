@@ -60,7 +60,7 @@ impl DirLock {
             return Err(DirLockError::Held { dir: dir.to_owned(), holder });
         }
         file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
-        // The id only improves a message, and a node must start on a full disk.
+        // Ignore a failure. The pid is only for an error message, and a node must start on a full disk.
         let _ = writeln!(file, "{}", std::process::id());
         Ok(DirLock { file })
     }

@@ -136,8 +136,8 @@ impl Executor {
         }
     }
 
-    /// Runs until `main` returns or a thread of the [`PanicScope`] panics, and then drops all tasks. `main` and
-    /// what is passed to `tokio::spawn` run inside the runtime, and must not block.
+    /// Runs until `main` returns or a thread of the [`PanicScope`] panics, and then drops all tasks. `main`
+    /// and what is passed to `tokio::spawn` run inside the runtime, and must not block.
     ///
     /// # Errors
     /// Threads or file descriptors are exhausted.

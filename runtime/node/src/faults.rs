@@ -32,7 +32,7 @@ pub enum FaultKind {
     Metadata,
     /// The fetcher threads of this broker; only with action `stop`.
     Fetching,
-    /// Appends of this broker with action `slow`, and every write and sync of this node with `hold`.
+    /// The disk. `slow` affects this broker's appends, and `hold` every write and sync of this node.
     Disk,
 }
 
@@ -182,7 +182,7 @@ impl Table {
         !self.faults.is_empty() || self.panic_in.is_some()
     }
 
-    /// The lowest limit on replication with `peer`.
+    /// The lowest bandwidth limit on replication with `peer`.
     fn slowest_link(&mut self, peer: i32, direction: Direction) -> Option<&mut LinkRate> {
         remove_expired(self);
         let peer = Some(Peer { id: peer, is_controller: false });
@@ -226,8 +226,8 @@ impl Faults {
         self.add(spec, None)
     }
 
-    /// Activates a delay of replication that also limits it to `bytes_per_s` in each direction, and returns its id.
-    /// All streams that the fault affects share that rate. The delay may be 0.
+    /// Activates a fault that delays replication and limits it to `bytes_per_s` in each direction. All
+    /// streams that the fault affects share that rate. The delay may be 0. Returns the fault's id.
     ///
     /// # Errors
     /// As for [`Faults::set`], or the fault is of another kind.
@@ -396,8 +396,8 @@ impl Faults {
         }
     }
 
-    /// Whether faults drop all kinds of traffic with this one controller. A broker then treats it as unreachable,
-    /// and tries the others.
+    /// Whether faults drop all kinds of traffic with the controller `id`. A broker then treats that
+    /// controller as unreachable, and tries the other controllers.
     pub fn is_cut_from_controller(&self, id: i32) -> bool {
         if !self.may_have_faults.load(Ordering::Acquire) {
             return false;
@@ -435,7 +435,7 @@ impl Faults {
         self.may_have_faults.load(Ordering::Acquire)
     }
 
-    /// How much longer an append takes.
+    /// The time that a `slow` disk fault adds to an append, if one is active.
     pub fn disk_delay(&self) -> Option<Duration> {
         if !self.may_have_faults.load(Ordering::Acquire) {
             return None;

@@ -33,7 +33,8 @@ pub enum DiagnosticQuery {
     Trace,
     /// `/v1/clients`: the clients of all brokers.
     Clients,
-    /// `/health/safe-to-stop`: what stopping a node would lose. The result has the flags `safe` and `permanent`.
+    /// `/health/safe-to-stop`: what stopping a node would lose. The result has the flags `safe` and
+    /// `permanent`.
     SafeToStop,
 }
 

@@ -1,4 +1,4 @@
-//! Keeps web pages away from the routes that inject faults.
+//! Keeps web pages from injecting faults, taking a stop lease or polling `/v1/watch`.
 //!
 //! Any page can make a browser send a POST request to a loopback port. Browsers add `Origin` to such
 //! requests, and command-line clients do not. After DNS rebinding, a page's requests also carry its domain in
@@ -20,7 +20,7 @@ pub fn request_host(headers: &HeaderMap) -> Option<String> {
     Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
-/// Whether a name is out of a web site's control.
+/// Whether `host` is an IP address or a local name, which a web site cannot use for DNS rebinding.
 fn is_local(host: &str) -> bool {
     !host.contains('.')
         || host.parse::<IpAddr>().is_ok()

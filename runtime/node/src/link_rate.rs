@@ -1,7 +1,7 @@
 //! The bandwidth of a slow link that a fault imitates.
 //!
-//! The streams on the link take short turns, so that a large response on one does not stop the others. A stream that
-//! ends leaves at most one turn unused.
+//! The streams on the link take short turns, so that a large response on one does not stop the others. A
+//! stream that ends leaves at most one turn unused.
 
 use std::num::NonZeroU64;
 use std::time::Duration;

@@ -49,7 +49,7 @@ const NOT_KEYS: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Returns the process's environment. Unlike `std::env::vars`, it does not panic on a variable that is not UTF-8.
+/// Returns the process's environment. Unlike `std::env::vars`, it does not panic on invalid UTF-8.
 pub fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()))
@@ -88,7 +88,7 @@ pub fn load_config_text(
     load_config_texts(&[(name, text)], environment, command_line)
 }
 
-/// Like [`load_config_text`], for the names and contents of several files. A later one overrides an earlier one.
+/// Like [`load_config_text`], for the names and contents of several files. Later files take precedence.
 ///
 /// # Errors
 /// All problems, each with its source.
@@ -151,7 +151,8 @@ fn remove_placeholder_variables(given: &mut Vec<Given>) {
     });
 }
 
-/// Whether an empty variable sets the key. Otherwise it counts as unset, as Compose files often leave it.
+/// Whether an empty variable sets this key. For other keys it is ignored, because Compose files often leave
+/// variables empty.
 pub fn may_be_empty(key: &str) -> bool {
     key.ends_with("ssl.endpoint.identification.algorithm")
 }

@@ -40,7 +40,8 @@ pub fn rotate_log(path: PathBuf) {
     *ROTATED_LOG.lock() = Some(path);
 }
 
-/// Waits until all log lines are written, or none has been for two seconds. A node calls it before its process exits.
+/// Waits until all log lines are written, or the output has made no progress for two seconds. A node calls
+/// this before its process exits.
 pub fn flush_log() {
     flush_log_within(Duration::MAX);
 }

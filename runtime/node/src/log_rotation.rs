@@ -1,15 +1,16 @@
 //! Bounds a log file, such as the `server.log` of a node under `up`.
 //!
-//! The process that writes the file rotates it, between two lines. So no line is lost or split, and the log depends
-//! on no other process. A supervisor that renamed the file would leave the node writing to the renamed one.
+//! The process that writes the file rotates it, between two lines. So no line is lost or split, and the log
+//! depends on no other process. A supervisor that renamed the file would leave the node writing to the
+//! renamed one.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-/// Names the file to which a supervisor has redirected a node's standard output and standard error, and asks the node
-/// to rotate it. Unlike a flag, it does not keep an earlier release from starting.
+/// The environment variable that asks a node to rotate the file to which its standard output and standard
+/// error are redirected. A command-line flag would keep an earlier release from starting.
 pub const ROTATED_LOG_VARIABLE: &str = "MINIKAFKA_ROTATED_LOG";
 
 /// A file of this size is full.

@@ -56,7 +56,7 @@ fn bind_first(candidates: impl IntoIterator<Item = SocketAddr>) -> io::Result<Bo
     let mut last_error = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name has no address");
     for address in candidates {
         match bind_one(address) {
-            // Falling back from a port in use would send some of our clients to the other process.
+            // Stop at a port in use. Binding another address would send some clients to the other process.
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => last_error = error,
             result => return result,
         }

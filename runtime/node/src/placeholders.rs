@@ -25,8 +25,8 @@ pub(crate) struct Placeholders {
 }
 
 impl Placeholders {
-    /// Replaces the placeholders in `settings`, which are in increasing precedence, and removes the settings of
-    /// the providers themselves.
+    /// Replaces the placeholders in `settings`, which are in increasing precedence, and removes the settings
+    /// of the providers themselves.
     pub(crate) fn replace(
         settings: &mut Vec<Given>,
         variable: &dyn Fn(&str) -> Option<String>,

@@ -108,8 +108,8 @@ impl Volume {
         let is_relative = matches!(limit, Limit::Free(_));
         let seems_full = state.used.saturating_add(wanted) > limit.total(state.used);
         let is_stale = |counted: Instant| state.freed_since_count || counted.elapsed() > RECOUNT_INTERVAL;
-        // Counting walks the whole directory, so an existing count is repeated only if it would refuse the
-        // write and may be outdated. A relative limit always needs a fresh count as its base.
+        // Counting walks the whole directory, so count again only if the last count would refuse the write
+        // and may be outdated. A relative limit always needs a fresh count as its base.
         let needs_count =
             is_relative || state.counted_at.is_none_or(|counted| seems_full && is_stale(counted));
         if needs_count {

@@ -52,7 +52,7 @@ wire_structs! {
     /// One member as the leader sees it.
     pub struct ReplicaState {
         replica_id: i32 = ReplicaId(0+),
-        /// Log directory of the follower.
+        /// The id of the member's log directory.
         replica_directory_id: Uuid = ReplicaDirectoryId(2+),
         /// The member's log end offset; -1 if unknown.
         log_end_offset: i64 = LogEndOffset(0+),

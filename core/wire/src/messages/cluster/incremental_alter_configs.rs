@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs (44): changes single configs.
+//! IncrementalAlterConfigs (44): changes individual configs of a resource, and keeps the rest.
 
 wire_structs! {
     /// Changes configs.

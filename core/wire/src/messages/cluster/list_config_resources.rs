@@ -1,7 +1,7 @@
 //! ListConfigResources (74): lists the resources that have a configuration.
 
 wire_structs! {
-    /// Requests resources by their kinds.
+    /// Requests the resources of the given types.
     pub struct ListConfigResourcesRequest {
         /// The resource types to list, numbered as in DescribeConfigs. An empty list selects all.
         resource_types: Vec<i8> = ResourceTypes(1+),
@@ -18,7 +18,7 @@ wire_structs! {
 
     /// One resource.
     pub struct ConfigResource {
-        /// Topic name or broker id.
+        /// The resource's name, such as a topic name, broker id or group id.
         resource_name: String = ResourceName(0+),
         /// 2: topic; 4: broker; 8: broker logger; 16: client metrics; 32: group.
         resource_type: i8 = ResourceType(1+) default(16),

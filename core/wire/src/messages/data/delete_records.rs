@@ -4,7 +4,7 @@ wire_structs! {
     /// Deletes the records below an offset of each partition.
     pub struct DeleteRecordsRequest {
         topics: Vec<DeleteRecordsTopic> = Topics(0+),
-        /// Milliseconds to wait at most for the other replicas.
+        /// How long the broker may wait for the other replicas, in milliseconds.
         timeout_ms: i32 = TimeoutMs(0+),
     }
 

@@ -27,7 +27,7 @@ wire_structs! {
         session_epoch: i32 = SessionEpoch(7+) default(-1),
         topics: Vec<FetchTopic> = Topics(0+),
         forgotten_topics_data: Vec<ForgottenTopic> = ForgottenTopicsData(7+),
-        /// Rack of the consumer, to let it read from a near follower.
+        /// The consumer's rack, so that it can be directed to a nearby follower (KIP-392).
         rack_id: String = RackId(11+) default(String::new()),
     }
 
@@ -60,7 +60,7 @@ wire_structs! {
         log_start_offset: i64 = LogStartOffset(5+) default(-1),
         /// Maximum bytes for this partition.
         partition_max_bytes: i32 = PartitionMaxBytes(0+),
-        /// Log directory of the follower.
+        /// The id of the follower's log directory.
         replica_directory_id: Uuid = ReplicaDirectoryId(17+) tag(0),
         /// High watermark the follower knows (KIP-1166).
         high_watermark: i64 = HighWatermark(18+) tag(1) default(9223372036854775807),
@@ -112,7 +112,7 @@ wire_structs! {
         snapshot_id: SnapshotId = SnapshotId(12+) tag(2),
         /// Empty without transactions; null for `read_uncommitted`.
         aborted_transactions: Option<Vec<AbortedTransaction>> = AbortedTransactions(4+) null(4+),
-        /// Replica to read from instead; -1 for this one.
+        /// The broker that the consumer should read from instead; -1 to stay with this broker.
         preferred_read_replica: i32 = PreferredReadReplica(11+) default(-1),
         /// Record batches, as slices of the log.
         records: Records = Records(0+) null(0+),
@@ -126,7 +126,7 @@ wire_structs! {
         end_offset: i64 = EndOffset(12+) default(-1),
     }
 
-    /// The leader the client should ask (KIP-951); -1 and -1 if unknown.
+    /// The leader on which the client should retry (KIP-951). Both fields are -1 if it is unknown.
     pub struct LeaderIdAndEpoch {
         /// Node id of the leader; -1 without one.
         leader_id: i32 = LeaderId(12+) default(-1),
@@ -134,7 +134,7 @@ wire_structs! {
         leader_epoch: i32 = LeaderEpoch(12+) default(-1),
     }
 
-    /// A metadata snapshot to fetch first; only between controllers.
+    /// A snapshot that the replica must fetch first. Kafka uses it only for the metadata log.
     pub struct SnapshotId {
         /// The end offset of the snapshot, exclusive; -1 if there is none.
         end_offset: i64 = EndOffset(0+) default(-1),
@@ -143,7 +143,7 @@ wire_structs! {
 
     /// A transaction whose records a `read_committed` consumer skips.
     pub struct AbortedTransaction {
-        /// Id of the producer; -1 for none.
+        /// The producer whose transaction was aborted.
         producer_id: i64 = ProducerId(4+),
         first_offset: i64 = FirstOffset(4+),
     }

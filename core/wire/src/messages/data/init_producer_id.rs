@@ -7,7 +7,7 @@ wire_structs! {
         transactional_id: Option<String> = TransactionalId(0+) null(0+),
         /// Milliseconds after which a transaction is aborted.
         transaction_timeout_ms: i32 = TransactionTimeoutMs(0+),
-        /// The id in use, to raise its epoch; -1 for a new one.
+        /// The current id of a producer that wants its epoch raised; -1 for a producer that is starting.
         producer_id: i64 = ProducerId(3+) default(-1),
         /// Epoch of the producer; -1 for none.
         producer_epoch: i16 = ProducerEpoch(3+) default(-1),

@@ -54,7 +54,7 @@ wire_structs! {
         error_code: i16 = ErrorCode(0+),
         /// Offset given to the first record; -1 on an error.
         base_offset: i64 = BaseOffset(0+),
-        /// Time of the append if the topic uses it, else -1.
+        /// The time of the append if the topic's timestamp type is `LogAppendTime`, and otherwise -1.
         log_append_time_ms: i64 = LogAppendTimeMs(2+) default(-1),
         /// First offset of the log; -1 if unknown.
         log_start_offset: i64 = LogStartOffset(5+) default(-1),
@@ -71,7 +71,7 @@ wire_structs! {
         batch_index_error_message: Option<String> = BatchIndexErrorMessage(8+) null(8+) default(null),
     }
 
-    /// The leader the client should have asked (KIP-951); -1 and -1 if unknown.
+    /// The leader on which the client should retry (KIP-951). Both fields are -1 if it is unknown.
     pub struct LeaderIdAndEpoch {
         /// Node id of the leader; -1 without one.
         leader_id: i32 = LeaderId(10+) default(-1),

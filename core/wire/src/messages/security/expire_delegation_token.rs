@@ -1,4 +1,4 @@
-//! ExpireDelegationToken (40): ends the life of a delegation token.
+//! ExpireDelegationToken (40): changes when a delegation token expires, or expires it at once.
 
 use bytes::Bytes;
 

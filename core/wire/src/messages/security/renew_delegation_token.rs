@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 wire_structs! {
-    /// The token, and the period to add.
+    /// The token, and how long it should stay valid from now.
     pub struct RenewDelegationTokenRequest {
         /// The token's HMAC, which serves as its password.
         hmac: Bytes = Hmac(0+),

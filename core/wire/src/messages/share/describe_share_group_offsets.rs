@@ -8,7 +8,7 @@ wire_structs! {
         groups: Vec<RequestGroup> = Groups(0+),
     }
 
-    /// One group. Null topics select all of its partitions.
+    /// One group. A null list of topics selects all of its partitions.
     pub struct RequestGroup {
         group_id: String = GroupId(0+),
         topics: Option<Vec<RequestTopic>> = Topics(0+) null(0+),

@@ -47,7 +47,7 @@ wire_structs! {
     /// The result for one topic.
     pub struct TopicResult {
         name: String = Name(0+),
-        /// The topic's id, or zero if it is identified by name or unknown.
+        /// The id of the new topic, or zero if there is none.
         topic_id: Uuid = TopicId(7+),
         /// The error code, or 0 on success.
         error_code: i16 = ErrorCode(0+),

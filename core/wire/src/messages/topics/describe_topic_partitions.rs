@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (75): topics page by page, with eligible leader replicas.
+//! DescribeTopicPartitions (75): describes topics page by page, including their eligible leader replicas.
 
 use minikafka_model::Uuid;
 
@@ -36,7 +36,7 @@ wire_structs! {
         /// The error code, or 0 on success.
         error_code: i16 = ErrorCode(0+),
         name: Option<String> = Name(0+) null(0+),
-        /// The topic's id, or zero if it is identified by name or unknown.
+        /// The topic's id, or zero if it is unknown.
         topic_id: Uuid = TopicId(0+),
         /// Whether this is an internal topic, such as `__consumer_offsets`.
         is_internal: bool = IsInternal(0+) default(false),
@@ -60,7 +60,7 @@ wire_structs! {
         isr_nodes: Vec<i32> = IsrNodes(0+),
         /// Replicas outside the ISR that may still lead (KIP-966).
         eligible_leader_replicas: Option<Vec<i32>> = EligibleLeaderReplicas(0+) null(0+) default(null),
-        /// Former members of the ELR, kept as a hint.
+        /// The last leader of a partition that has no leader now. minikafka sends at most one entry.
         last_known_elr: Option<Vec<i32>> = LastKnownElr(0+) null(0+) default(null),
         /// Replicas that cannot serve.
         offline_replicas: Vec<i32> = OfflineReplicas(0+),

@@ -22,7 +22,7 @@ wire_structs! {
         previous_producer_id: i64 = PreviousProducerId(1+) tag(0) default(-1),
         next_producer_id: i64 = NextProducerId(1+) tag(1) default(-1),
         client_transaction_version: i16 = ClientTransactionVersion(1+) tag(2),
-        /// The epoch from which InitProducerId may continue. Kafka keeps it in memory and skips this tag.
+        /// The previous epoch, which identifies a retry. Kafka keeps it in memory and skips this tag.
         last_producer_epoch: i16 = LastProducerEpoch(1+) tag(100) default(-1),
     }
 }
