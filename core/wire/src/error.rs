@@ -124,7 +124,7 @@ impl WireError {
         self.0.message
     }
 
-    /// The position of the error in the frame, not counting the four-byte length prefix.
+    /// The byte position of the error in the frame. The length prefix counts only when encoding.
     pub fn position(&self) -> usize {
         self.0.at
     }
