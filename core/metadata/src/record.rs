@@ -1,5 +1,5 @@
-//! The records of the metadata log. Type numbers below 1000 and their names are Kafka's; the payload is our
-//! own.
+//! The records of the metadata log. The types numbered below 1000 have Kafka's numbers and names, but their
+//! payloads are in minikafka's own format.
 
 use minikafka_model::acl::Acl;
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
@@ -13,13 +13,13 @@ use crate::broker::{FormerDirectory, Listener};
 use crate::partition::{PartitionChange, PartitionState};
 use crate::quota::{QuotaEntity, QuotaType, QuotaValue};
 
-/// Feature: the version of the metadata format.
+/// The feature whose level is the version of the metadata format.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The feature whose level 2 tells clients to use the transaction protocol of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The internal topic that stores the state of transactional ids.
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
-/// Feature: eligible leader replicas (KIP-966); level 0 is off, 1 is on.
+/// The feature that enables eligible leader replicas (ELR, KIP-966). Level 0 is off, and level 1 is on.
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 /// The resource that a dynamic config applies to.
@@ -64,7 +64,7 @@ pub struct BrokerChange {
     pub log_dirs: Option<Vec<DirectoryId>>,
 }
 
-/// One change to the metadata. An entry of the log holds a list of them.
+/// One change to the metadata. Each entry of the metadata log holds a list of records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
     RegisterBroker(RegisterBroker),
@@ -91,7 +91,7 @@ pub enum Record {
     RemoveTopic {
         id: TopicId,
     },
-    /// A dynamic configuration value is set, or removed where `value` is absent.
+    /// A dynamic configuration value is set, or removed if `value` is `None`.
     Config {
         /// The configured resource.
         resource: ConfigResource,
@@ -140,19 +140,19 @@ pub enum Record {
         /// The mechanism that the credential is for.
         mechanism: ScramMechanism,
     },
-    /// Sets a client quota, or removes it where `value` is absent.
+    /// Sets a client quota, or removes it if `value` is `None`.
     ClientQuota {
         entity: QuotaEntity,
         kind: QuotaType,
         value: Option<QuotaValue>,
     },
-    /// Gives the cluster a random id, which tells it from another cluster that was started with the same
-    /// cluster id. It is written once.
+    /// Gives the cluster a random id, which distinguishes it from another cluster that was started with the
+    /// same cluster id. It is written once.
     Founding(Founding),
-    /// Replaces the former directories of a broker id.
+    /// Replaces the list of log directories that this broker id has used in the past.
     FormerDirectories {
         broker: BrokerId,
-        /// The oldest comes first.
+        /// The directories, oldest first.
         directories: Vec<FormerDirectory>,
     },
 }
@@ -203,7 +203,7 @@ pub(crate) mod record_type {
 }
 
 impl Record {
-    /// The type number with which this record is stored. Below 1000 it is Kafka's.
+    /// The type number with which this record is stored. Numbers below 1000 are the same as in Kafka.
     pub const fn type_number(&self) -> u16 {
         match self {
             Record::RegisterBroker(_) => record_type::REGISTER_BROKER,

@@ -1,8 +1,8 @@
 //! The effective settings of a topic that decide its ISR and its elections.
 //!
 //! The metadata stores a value as the user wrote it, such as `True` or ` 2`, and does not hold the defaults
-//! from the nodes' configuration files. So nothing compares stored text: the controller, the brokers and the
-//! diagnostics all read these settings here.
+//! from the nodes' configuration files. The stored text therefore must not be compared directly. The
+//! controller, the brokers and the diagnostics all read these settings through this module.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ pub struct ReplicationConfig {
     pub min_insync_replicas: usize,
     /// `unclean.leader.election.enable`. The active controller applies it.
     pub unclean_leader_election: bool,
-    /// Whether `minikafka.replica.straggler.ms` is on.
+    /// Whether `minikafka.replica.straggler.ms` is above 0, so that a leader removes a slow follower from the
+    /// ISR before `replica.lag.time.max.ms` has passed.
     pub removes_stragglers: bool,
 }
 
@@ -56,8 +57,8 @@ impl Image {
         self.resolve_replication(None, node, broker)
     }
 
-    /// Takes each setting from the first that has it: `topic_overrides`, the dynamic values of `broker`,
-    /// those of the cluster, and the configuration of `node`.
+    /// Takes each setting from the first source that has it: `topic_overrides`, the dynamic values of
+    /// `broker`, those of the cluster, and the configuration of `node`.
     fn resolve_replication(
         &self,
         topic_overrides: Option<&BTreeMap<String, String>>,

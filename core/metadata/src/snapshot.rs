@@ -1,7 +1,8 @@
-//! The snapshot format, big endian: magic, format version (u16), position, cluster id, records, and a CRC-32
-//! of the preceding bytes.
+//! Encodes and decodes a snapshot of the metadata image. Its big-endian fields are the magic, the format
+//! version (u16), the last entry's offset and term, the cluster id, the records, and a CRC-32 of the
+//! preceding bytes.
 //!
-//! Records are encoded as in the log, so an unknown record type gives the same error.
+//! Records are encoded as in the log, so an unknown record type gives the same error in both.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_model::{BrokerEpoch, BrokerId, ClusterId, MetadataOffset, ProducerId, Term, TopicPartition};
@@ -15,7 +16,7 @@ const MAGIC: &[u8; 8] = b"mkimage\n";
 /// The format version that this program writes, and the newest that it reads.
 pub const SNAPSHOT_FORMAT: u16 = 1;
 const CHECKSUM_BYTES: usize = 4;
-/// What precedes the cluster id: the magic, the format version, the offset, the term and the id's length.
+/// The size of the fields before the cluster id: magic, format version, offset, term and the id's length.
 const HEADER_BYTES: usize =
     MAGIC.len() + size_of::<u16>() + size_of::<i64>() + size_of::<i32>() + size_of::<u16>();
 
@@ -31,7 +32,7 @@ pub enum SnapshotError {
     /// The bytes are truncated or corrupt.
     #[error("metadata snapshot is damaged: its checksum does not match")]
     Damaged,
-    /// A record that this program does not know.
+    /// A record is malformed, or has a type that this release does not know.
     #[error("metadata snapshot: {0}")]
     Record(#[from] CodecError),
     /// The snapshot's records contradict each other.
@@ -68,7 +69,7 @@ pub fn snapshot_len(image: &Image) -> usize {
     length
 }
 
-/// Reads what [`encode_snapshot`] wrote.
+/// Decodes a snapshot that [`encode_snapshot`] wrote.
 ///
 /// # Errors
 /// The bytes are truncated or corrupt, are not a snapshot, or come from a newer release.

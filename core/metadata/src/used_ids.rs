@@ -1,5 +1,5 @@
-//! What a broker remembers of the metadata, and reports when it registers. Controllers that have lost
-//! metadata learn from it which producer ids and epochs they must not use again.
+//! What a broker remembers of the metadata, and reports when it registers. If the controllers have lost
+//! metadata, this report tells them which producer ids and epochs they must not use again.
 
 use minikafka_model::{BrokerEpoch, Founding, PartitionEpoch, ProducerId};
 
@@ -22,14 +22,14 @@ pub struct UsedIds {
     /// The highest partition epoch of any partition. No leader epoch is above it.
     pub partition_epoch: PartitionEpoch,
     pub next_producer_id: ProducerId,
-    /// The founding of the quorum that wrote the metadata, which tells apart two clusters with the same
+    /// The identity that the cluster got when it was created, which distinguishes two clusters with the same
     /// cluster id. Releases before 0.4.0 do not store it.
     pub founding: Option<Founding>,
 }
 
 impl UsedIds {
-    /// Collects the numbers that are in use in `image`. `checksum` is that of its last entry, and
-    /// `broker_epoch` is the broker's own. Returns `None` for an empty image.
+    /// Collects the numbers that are in use in `image`. `checksum` is the CRC-32 of the image's last entry,
+    /// and `broker_epoch` is the epoch of this broker's registration. Returns `None` for an empty image.
     pub fn of(image: &Image, checksum: Option<u32>, broker_epoch: BrokerEpoch) -> Option<UsedIds> {
         let epochs = image.partitions().map(|(_, state)| state.partition_epoch);
         Some(UsedIds {
@@ -46,7 +46,7 @@ impl UsedIds {
 /// Whether the controllers lack metadata that a broker has applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetadataLoss {
-    /// Nothing has shown a loss.
+    /// No loss has been detected.
     Unknown,
     /// The controllers have lost metadata, so the broker must not start.
     Found,

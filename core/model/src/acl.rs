@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The name of the only resource of type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// The literal resource name, or the host, that matches all others.
+/// As a literal resource name, this matches every resource. As a host, it matches every host.
 pub const WILDCARD: &str = "*";
 
 /// The filter code that matches every value.
@@ -37,7 +37,7 @@ coded_enum! {
     }
 
     /// How a filter compares names. `Match` selects every ACL that applies to the named resource, including
-    /// wildcards and prefixes. The others compare the name exactly.
+    /// wildcards and prefixes. The other variants compare the name exactly.
     #[non_exhaustive]
     pub enum PatternFilter {
         Any = 1 "Any",
@@ -210,8 +210,8 @@ impl Acl {
             || self.host.parse::<IpNet>().is_ok_and(|subnet| subnet.contains(&address))
     }
 
-    /// Whether the ACL applies to an operation. An ACL that allows also covers the implied operations:
-    /// allowing `Read` allows `Describe`, but denying `Read` does not deny `Describe`.
+    /// Whether the ACL applies to an operation. An `Allow` ACL also covers the implied operations: allowing
+    /// `Read` allows `Describe`, but denying `Read` does not deny `Describe`.
     pub fn covers_operation(&self, operation: Operation) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         match (self.operation, operation) {
@@ -260,7 +260,7 @@ impl AclFilter {
     }
 }
 
-/// An ACL or a filter as the protocols carry it, with unchecked codes.
+/// An ACL or a filter in its wire form, with codes that have not been validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawAcl {
     pub resource_type: i8,

@@ -1,10 +1,10 @@
-//! Recognizes the errors that only their message distinguishes from others.
+//! Recognizes errors that can be told apart only by their message.
 //!
-//! An error crosses the network as one of Kafka's codes and a message, and some codes have several causes. Kafka's
-//! responses have no field for the cause, and nodes of older releases would not fill a new one in ours. So each phrase
-//! that a program relies on stands here, beside the function that reads it.
+//! An error crosses the network as one of Kafka's codes and a message, and some codes have several causes.
+//! Kafka's responses have no field for the cause, and older minikafka nodes would not fill in a new field. So
+//! each phrase that a program relies on is defined here, beside the function that matches it.
 //!
-//! The phrases are part of the protocol. Do not reword them: Apache Kafka or older releases send and expect them.
+//! The phrases are part of the protocol. Do not reword them: Kafka or older releases rely on them.
 
 /// Ends the message of a controller's error if the command certainly had no effect. The error codes alone do
 /// not distinguish that from an unknown outcome.
@@ -19,8 +19,8 @@ pub fn is_not_executed(message: &str) -> bool {
 /// not know.
 pub const LEVEL_NOT_REPORTED: &str = "has not reported yet";
 
-/// Whether UpdateFeatures failed for lack of a node's report, which may still arrive. A node that is too old
-/// causes the same error code.
+/// Whether UpdateFeatures failed because a node has not reported its feature levels yet, so a retry may
+/// succeed. A node that is too old causes the same error code.
 pub fn is_level_not_reported(message: &str) -> bool {
     message.contains(LEVEL_NOT_REPORTED)
 }
@@ -28,8 +28,8 @@ pub fn is_level_not_reported(message: &str) -> bool {
 /// Begins Kafka's refusal of a request for the configs of another broker.
 pub const UNEXPECTED_BROKER_ID: &str = "Unexpected broker id";
 
-/// Whether a request for a broker's configs has reached another broker. Other implementations of the protocol return
-/// its code, INVALID_REQUEST, for other reasons.
+/// Whether a request for a broker's configs was sent to the wrong broker. The code, INVALID_REQUEST, does not
+/// show this, because other implementations of the protocol also return it for other reasons.
 pub fn is_unexpected_broker_id(message: &str) -> bool {
     message.contains(UNEXPECTED_BROKER_ID)
 }
@@ -37,8 +37,8 @@ pub fn is_unexpected_broker_id(message: &str) -> bool {
 /// Begins the refusal of a diagnostic query by a user who may not describe the cluster.
 pub const QUERY_DENIED: &str = "CLUSTER_AUTHORIZATION_FAILED";
 
-/// Whether a diagnostic query failed because the user may not describe the cluster. A query travels in ApiVersions,
-/// which itself succeeds, so its refusal has no error code.
+/// Whether a diagnostic query failed because the user may not describe the cluster. A query travels in an
+/// ApiVersions request, which itself succeeds, so the refusal has no error code.
 pub fn is_query_denied(message: &str) -> bool {
     message.starts_with(QUERY_DENIED)
 }
@@ -55,7 +55,7 @@ pub fn unknown_topic_key(message: &str) -> Option<&str> {
 /// Precedes the list of keys in Kafka's message for configs that cannot change at run time.
 pub(crate) const READ_ONLY_KEYS: &str = "Cannot update these configs dynamically: ";
 
-/// Whether `key` was refused because it cannot change while a node runs. The message lists such keys as `[a, b]`.
+/// Whether `key` was refused because it cannot change at run time. The message lists such keys as `[a, b]`.
 pub fn names_read_only_key(message: &str, key: &str) -> bool {
     let Some((_, keys)) = message.split_once(READ_ONLY_KEYS) else { return false };
     keys.split(['[', ']', ',', ' ']).any(|refused| refused == key)

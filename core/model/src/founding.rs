@@ -19,8 +19,8 @@ use crate::{Uuid, WallMs};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Founding {
-    /// The founder's wall clock at the founding. It is 0 if the cluster began without a founding id, which
-    /// makes it older than all others.
+    /// The wall-clock time at which the cluster was created. It is 0 if the cluster began without a founding
+    /// id, which makes it older than all others.
     pub time: WallMs,
     /// A random id. If the cluster began without a founding id, this is zero until it is given one.
     pub id: Uuid,
@@ -60,6 +60,7 @@ impl Founding {
     /// Checks that two nodes belong to the same founding. A node that is new or runs an older release has no
     /// founding, and may join any cluster.
     ///
+    /// # Errors
     /// The foundings differ. The two nodes must then exchange no entries, votes or records.
     pub fn check(own: Option<Founding>, other: Option<Founding>) -> Result<(), FoundingMismatch> {
         match own.zip(other) {

@@ -146,7 +146,8 @@ pub struct GroupSummary {
     pub state: GroupState,
     /// The number of members.
     pub members: usize,
-    /// Each topic with its partitions, and with their committed offsets in the same order.
+    /// For each topic: its name, its partitions, and their committed offsets in the same order. A share group
+    /// has its start offsets here instead.
     pub offsets: Vec<(String, Vec<i32>, Vec<i64>)>,
     /// The partitions that are assigned to a member and have no committed offset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

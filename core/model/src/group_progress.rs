@@ -27,7 +27,7 @@ pub struct GroupProgress {
     /// rebalances in `status`.
     pub now: WallMs,
     pub status: GroupStatus,
-    /// Whether its members are consumers that commit offsets, unlike those of Kafka Connect or of a share group.
+    /// Whether the members are consumers that commit offsets. Kafka Connect and share groups do not.
     pub commits_offsets: bool,
     /// The topics that the members subscribe to, or `None` if that is unknown, as during a rebalance.
     pub subscribed: Option<Vec<String>>,
@@ -35,7 +35,7 @@ pub struct GroupProgress {
     pub subscriptions: usize,
     /// The partitions that have a committed offset or an owner, by topic in the order of the names.
     pub topics: Vec<TopicPositions>,
-    /// The rebalance timeout of the last member that joined, which consumers take from `max.poll.interval.ms`.
+    /// The rebalance timeout of the last member that joined. For a consumer, this is `max.poll.interval.ms`.
     pub max_poll_interval_ms: Option<u64>,
     /// The time since the group's last rebalance, or since this coordinator became active if that was later.
     /// It is measured on the monotonic clock, so a change of the system time does not affect it.
@@ -113,7 +113,7 @@ pub enum GroupRefusalKind {
     InstanceInUse,
     /// A commit from a client that is not a member, while the group has members.
     CommitWithoutMember,
-    /// A commit of a member that the group has removed.
+    /// A commit from a member that the group has removed.
     CommitOfFormerMember,
     /// A kind that a later release has added, and that this release does not know.
     #[serde(other)]

@@ -122,7 +122,7 @@ const VERSION_MASK: u128 = 0xf << VERSION_SHIFT;
 const VARIANT_MASK: u128 = 0b11 << 62;
 const RFC_VARIANT: u128 = 0b10 << 62;
 
-/// 128 bits (zero by default) with Kafka's text form: URL-safe base64 without padding, 22 characters.
+/// A 128-bit id, zero by default. Its text form is Kafka's: 22 characters of URL-safe base64 without padding.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Uuid(pub u128);
@@ -141,7 +141,7 @@ impl Uuid {
         self.0.to_be_bytes()
     }
 
-    /// From sixteen bytes, big endian.
+    /// Creates a UUID from sixteen big-endian bytes.
     pub const fn from_bytes(bytes: [u8; 16]) -> Uuid {
         Uuid(u128::from_be_bytes(bytes))
     }
@@ -206,7 +206,7 @@ uuid!(
 );
 
 impl IncarnationId {
-    /// Builds a version 7 UUID, which begins with the time. The metadata thereby records when a broker started.
+    /// Builds a version 7 UUID, which begins with the time, so the metadata records when a broker started.
     pub fn starting_at(time: WallMs, random: u128) -> IncarnationId {
         let millis = u128::try_from(time.0).unwrap_or(0);
         let random_bits = random & ((1 << VERSION_SHIFT) - 1) & !VARIANT_MASK;

@@ -1,4 +1,4 @@
-//! The clients that a quota is set for.
+//! Quota entities, which name the clients that a quota is set for: a user, a client id, or both.
 
 use std::fmt;
 

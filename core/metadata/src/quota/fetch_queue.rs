@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use minikafka_model::Mono;
 
-/// Identifies a connection in the queue. Dropping it gives up the place.
+/// Identifies a connection in the queue. Dropping the ticket gives up the connection's place.
 #[derive(Debug, Default)]
 pub struct Ticket(Arc<()>);
 
 /// The connections whose last fetch was refused, the longest waiting first.
 #[derive(Debug)]
 pub(super) struct FetchQueue {
-    /// The length of the window.
+    /// The length of the quota window (`window.rs`).
     span: Duration,
     places: Vec<Place>,
 }
@@ -32,7 +32,7 @@ struct Place {
     cost: f64,
     /// The cost of the fetches that came later and were served first.
     overtaken_by: f64,
-    /// The end of the throttle time.
+    /// When the throttle time ends, and the connection is expected to fetch again.
     due: Mono,
 }
 
@@ -45,7 +45,7 @@ impl FetchQueue {
         self.places.is_empty()
     }
 
-    /// Removes the connections that are closed or have stopped fetching.
+    /// Removes the connections that are closed, or whose next fetch is overdue by a whole window.
     pub(super) fn expire(&mut self, now: Mono) {
         self.places.retain(|place| {
             let is_connected = place.ticket.strong_count() > 0;

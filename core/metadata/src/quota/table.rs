@@ -10,9 +10,9 @@ use super::entity::{EntityName, QuotaEntity};
 /// What a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, VariantArray)]
 pub enum QuotaType {
-    /// Bytes of Produce requests per second and broker.
+    /// Bytes of Produce requests per second, on each broker.
     Produce,
-    /// Fetched bytes per second and broker.
+    /// Fetched bytes per second, on each broker.
     Fetch,
     /// Processing time on each broker, in percent of one thread.
     Request,
@@ -40,8 +40,7 @@ impl QuotaType {
     }
 }
 
-/// A limit per second. The controller stores only positive, finite values. Values are equal if their bits
-/// are.
+/// A limit per second. The controller stores only positive, finite values. Values are compared bit by bit.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct QuotaValue(pub f64);
 
@@ -65,7 +64,7 @@ pub struct Quota {
     pub group: QuotaEntity,
 }
 
-/// All configured quotas. Every listed entity has at least one.
+/// All configured quotas. Every entity in the map has at least one quota.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientQuotas(BTreeMap<QuotaEntity, BTreeMap<QuotaType, QuotaValue>>);
 

@@ -1,4 +1,5 @@
-//! The usage of all clients, in bounded memory. Clients choose their ids, so there can be any number.
+//! Tracks the quota usage of all clients in bounded memory. Clients choose their own ids, so there can be any
+//! number of them. A *group* is the set of clients that share one quota (`Quota::group`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,10 +38,10 @@ pub(super) trait Usage {
 
 /// One entry for each group of clients and quota type.
 ///
-/// Unused entries are dropped when the table is full. If all are in use, further clients that fall under a
-/// default quota share a single entry. An entity with a quota of its own always gets an entry, even in a full
-/// table. That is safe because only an administrator can add such entities, and the metadata's size is
-/// limited.
+/// Unused entries are dropped when the table is full. If all entries are in use, further clients that fall
+/// under a default quota share a single entry. An entity with a quota of its own always gets an entry, even
+/// in a full table. That is safe because only an administrator can add such entities, and the metadata's size
+/// is limited.
 #[derive(Debug)]
 pub(super) struct UsageTable<U>([Groups<U>; QuotaType::ALL.len()]);
 
@@ -68,8 +69,8 @@ impl<U: Usage> UsageTable<U> {
         self.0.iter().map(|groups| groups.entries.len()).sum()
     }
 
-    /// Returns a client's usage as it is at `now`. A changed quota starts afresh, so that nobody is throttled
-    /// for what the old value allowed. `new` creates an empty entry.
+    /// Returns a client's usage as it is at `now`. If the quota's value has changed, the usage is reset, so
+    /// that nobody is throttled for what the old value allowed. `new` creates an empty entry.
     pub(super) fn get(&mut self, quota: &Quota, now: Mono, new: impl Fn() -> U) -> &mut U {
         let groups = &mut self.0[quota.kind as usize];
 

@@ -18,7 +18,7 @@ use super::fetch_queue::{FetchQueue, Ticket};
 use super::table::{Quota, QuotaValue};
 use super::usage::{Usage, UsageTable, throttle_time};
 
-/// The shape of a window.
+/// The number and the length of a window's samples.
 #[derive(Debug, Clone, Copy)]
 pub struct WindowConfig {
     /// `quota.window.num`.
@@ -122,8 +122,8 @@ impl Window {
 
     /// Charges for work that is done, and returns the throttle time.
     pub fn charge(&mut self, amount: f64) -> Duration {
-        // Finished work never waited in the queue, so it has no ticket. Once it is recorded, the throttle
-        // time is that for a further cost of zero.
+        // Finished work never waited in the queue, so it has no ticket. After `record`, its cost is part of
+        // the window's usage, so the throttle time is computed for an additional cost of zero.
         self.record(amount / self.rate.0, None);
         self.throttle_time_for(0.0, None)
     }
@@ -131,7 +131,7 @@ impl Window {
     /// Charges for a fetch only if it fits into the window. A refused fetch takes a place in the queue.
     ///
     /// # Errors
-    /// The throttle time.
+    /// Returns the throttle time if the fetch does not fit.
     pub fn try_charge(&mut self, amount: f64, ticket: &Ticket) -> Result<(), Duration> {
         if amount <= 0.0 {
             // The connection has nothing to fetch, so it gives up its place in the queue.

@@ -127,7 +127,7 @@ impl BatchBuilder {
         Ok(batch.into())
     }
 
-    /// The header for the records so far. `write_header` computes the size and the checksum.
+    /// Builds the header for the records added so far. `write_header` computes the size and the checksum.
     fn header(&self, codec: CompressionType, producer: Option<ProducerStamp>) -> BatchHeader {
         BatchHeader {
             base_offset: Offset(0),
@@ -192,6 +192,7 @@ fn put_record(
         + bytes_len(value)
         + varint_len(headers.len() as i64)
         + headers.iter().map(header_bytes).sum::<usize>();
+
     put_varint(out, length as i64);
     // Record attributes are unused.
     out.push(0);

@@ -25,7 +25,7 @@ pub struct CheckRules {
     /// `max.message.bytes`: the largest batch, header included.
     pub max_message_bytes: usize,
     /// `max.decompressed.message.bytes`: the largest record of a compressed batch. [`MAX_DECOMPRESSED_BYTES`]
-    /// bounds the batch whatever this is.
+    /// limits the whole batch, regardless of this value.
     pub max_decompressed_record_bytes: usize,
     /// `cleanup.policy` includes `compact`, so every record needs a key.
     pub compacted: bool,
@@ -33,7 +33,7 @@ pub struct CheckRules {
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`: how old a producer's timestamp may be.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far ahead of the broker's clock it may be.
+    /// `message.timestamp.after.max.ms`: how far ahead of the broker's clock a timestamp may be.
     pub timestamp_after_max_ms: i64,
     /// `compression.type`, or `None` for `producer`, which keeps the batch's codec.
     pub compression: Option<Compression>,
@@ -82,7 +82,7 @@ impl Batch<Received> {
     /// topic requires another codec. Only the offset, epoch and log append time remain to be assigned.
     ///
     /// # Errors
-    /// The first failing check, in Kafka's order.
+    /// Returns the refusal of the first check that fails, in Kafka's order.
     pub fn check(self, rules: &CheckRules, now: WallMs) -> Result<Batch<Checked>, BatchRefusal> {
         let mut unlimited = usize::MAX;
         self.check_within(rules, now, &mut unlimited)
@@ -92,7 +92,7 @@ impl Batch<Received> {
     /// from `budget`.
     ///
     /// # Errors
-    /// The first failing check. [`BatchRefusal::is_over_budget`] tells whether a larger budget may help.
+    /// As for `check`. [`BatchRefusal::is_over_budget`] tells whether a larger budget may help.
     pub fn check_within(
         self,
         rules: &CheckRules,
@@ -284,6 +284,7 @@ fn recompress(
     rules: &CheckRules,
 ) -> Result<Batch<Checked>, BatchRefusal> {
     const CODEC_AND_TIMESTAMP_BITS: i16 = 0x0f;
+
     let out = CappedBuffer {
         bytes: BytesMut::zeroed(HEADER_BYTES),
         size: HEADER_BYTES,
@@ -296,6 +297,7 @@ fn recompress(
     if size > rules.max_message_bytes {
         return Err(BatchRefusal::TooLarge { size, limit: rules.max_message_bytes, recompressed: true });
     }
+
     let attributes = (header.attributes & !CODEC_AND_TIMESTAMP_BITS) | target.codec.attributes();
     let header = BatchHeader { attributes, max_timestamp, ..*header };
     write_header(&header, &mut bytes);

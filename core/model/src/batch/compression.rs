@@ -13,7 +13,7 @@ pub enum CompressionType {
     #[default]
     None,
     Gzip,
-    /// Snappy. Reads raw and xerial-framed data, and writes the latter as Java does.
+    /// Snappy. It is read in raw or xerial-framed form, and written with the xerial framing, as Java does.
     Snappy,
     /// lz4 frames.
     Lz4,
@@ -57,7 +57,7 @@ impl CompressionType {
     /// Reads the codec from the attribute bits.
     ///
     /// # Errors
-    /// The unknown codec id (5 to 7).
+    /// Returns the codec id if it is unknown (5 to 7).
     pub const fn from_attributes(attributes: i16) -> Result<CompressionType, u8> {
         match attributes & CODEC_BITS {
             0 => Ok(CompressionType::None),
@@ -104,10 +104,11 @@ impl CompressionType {
         self.compress_at(None, plain)
     }
 
-    /// Compresses at the given level (gzip 1 to 9, zstd -7 to 22). Snappy and lz4 ignore it.
+    /// Compresses at the given level, or at the default level for `None`. Snappy and lz4 ignore the level,
+    /// and gzip uses its default for a level outside 0 to 9.
     ///
     /// # Errors
-    /// The level is invalid or the codec is not built in.
+    /// The codec fails or is not built in.
     pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> io::Result<Vec<u8>> {
         self.compress_stream(level, plain, Vec::new())
     }

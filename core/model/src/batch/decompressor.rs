@@ -31,7 +31,7 @@ impl CompressionType {
     }
 }
 
-/// The input that is not decompressed yet.
+/// The input that has not been decompressed yet.
 enum Source<'a> {
     /// A streaming decoder, or the bytes themselves if they are not compressed.
     Stream(Box<dyn Read + 'a>),
@@ -91,7 +91,7 @@ impl<'a> Decompressor<'a> {
         Ok(Decompressor { codec, source, limit, total_out: 0, chunk: Vec::new(), consumed: 0, error: None })
     }
 
-    /// Returns all bytes at once.
+    /// Decompresses the entire payload into one buffer.
     pub(super) fn into_vec(mut self) -> Result<Vec<u8>, DecompressError> {
         while !matches!(self.source, Source::Ended) {
             self.extend_chunk()?;

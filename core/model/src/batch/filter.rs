@@ -74,10 +74,10 @@ pub fn filter_batch(
         }
     }
 
-    // `header` differs from `original` only if a record was removed or the delete horizon has changed.
     if header.count == 0 {
         return Ok(Filtered::Empty);
     }
+    // `header` differs from `original` only if a record was removed or the delete horizon has changed.
     if header == original {
         return Ok(Filtered::Unchanged);
     }
@@ -138,7 +138,7 @@ fn copy_records(plain: &[u8], keep_flags: &[bool], timestamp_shift: i64) -> Vec<
     out
 }
 
-/// The batch without its records, as Kafka's cleaner writes it.
+/// Returns the batch without its records, as Kafka's cleaner writes it.
 pub fn empty_batch(header: &BatchHeader) -> (BatchHeader, Bytes) {
     let attributes = header.attributes & !(CODEC_BITS | DELETE_HORIZON_BIT);
     finish_batch(

@@ -12,7 +12,7 @@ use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMs};
 
 use super::CompressionType;
 
-/// Bytes of a version 2 batch before its records.
+/// The size of the header of a version 2 batch.
 pub const HEADER_BYTES: usize = 61;
 /// The size of the base offset and length fields, which the length excludes.
 pub const PREFIX_BYTES: usize = 12;
@@ -43,7 +43,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// Bytes that are not a version 2 batch.
+/// Why bytes are not a valid version 2 batch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The data is shorter than a header or than the declared length.
@@ -89,15 +89,16 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// The last record's offset relative to the base offset.
     pub last_offset_delta: i32,
-    /// Timestamp of the first record, in milliseconds.
+    /// The base of the records' timestamp deltas, in milliseconds. It is normally the first record's
+    /// timestamp, but holds the delete horizon if the batch has one.
     pub base_timestamp: i64,
     /// Largest timestamp, in milliseconds; -1 stands for none.
     pub max_timestamp: i64,
     /// The producer id, if the producer is idempotent.
     pub producer_id: Option<ProducerId>,
-    /// Epoch of that producer as stored (-1 without one).
+    /// The producer's epoch, or -1 if the batch has no producer id.
     pub producer_epoch: ProducerEpoch,
-    /// Sequence of the first record as stored (-1 without one).
+    /// The sequence of the first record, or -1 if the batch has none.
     pub base_sequence: Sequence,
     /// Number of records.
     pub count: i32,
@@ -157,6 +158,7 @@ impl BatchHeader {
         if magic != MAGIC {
             return Err(BatchError::BadMagic(magic));
         }
+
         let leader_epoch = i32::from_be_bytes(array(bytes, 12));
         let producer_id = i64::from_be_bytes(array(bytes, 43));
         Ok(BatchHeader {
@@ -205,7 +207,7 @@ impl BatchHeader {
     /// Returns the compression codec.
     ///
     /// # Errors
-    /// The unknown codec id (5 to 7).
+    /// Returns the codec id if it is unknown (5 to 7).
     pub fn compression(&self) -> Result<CompressionType, u8> {
         CompressionType::from_attributes(self.attributes)
     }

@@ -18,7 +18,7 @@ pub struct Marker {
     pub epoch: ProducerEpoch,
     /// Whether the transaction is committed rather than aborted.
     pub commit: bool,
-    /// The leader epoch of the coordinator's partition.
+    /// The leader epoch of the transaction coordinator's partition of `__transaction_state`.
     pub coordinator_epoch: i32,
 }
 
@@ -51,6 +51,7 @@ impl Marker {
     pub fn to_batch(&self, now: WallMs) -> Batch<Checked> {
         let mut value = [0; 6];
         value[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
+
         let mut builder = BatchBuilder::new();
         builder.flags = TRANSACTIONAL_BIT | CONTROL_BIT;
         builder.push(now.0, Some(&[0, 0, 0, u8::from(self.commit)]), Some(&value), &[]);

@@ -1,9 +1,9 @@
 //! Parses, validates and builds record batches of format version 2 (KIP-98).
 //!
 //! A batch goes through typed stages. A leader takes `Batch<Received>` from a client, checks it once
-//! ([`Batch::check`]), and assigns offsets and its epoch: `Batch<Received> -> Batch<Checked> ->
-//! Batch<Assigned>`. A follower takes `Batch<Replicated>` from its leader. Only the last two can be appended
-//! to a log.
+//! ([`Batch::check`]), and assigns offsets and its epoch:
+//! `Batch<Received> -> Batch<Checked> -> Batch<Assigned>`. A follower takes `Batch<Replicated>` from its
+//! leader. Only `Assigned` and `Replicated` batches can be appended to a log.
 
 mod build;
 mod check;
@@ -29,6 +29,6 @@ pub use records::{Header, Record, RecordError as RecordFormatError, Records, spl
 pub use refusal::{BatchRefusal, FaultyRecords, RecordFault};
 pub use stage::{Assigned, Batch, Checked, Received, Replicated, Stored};
 
-/// The maximum decompressed size of a batch. It exceeds the request size limit, so it rejects only
-/// decompression bombs.
+/// The maximum decompressed size of a batch. It exceeds the default of `socket.request.max.bytes`, and guards
+/// against decompression bombs.
 pub const MAX_DECOMPRESSED_BYTES: usize = 128 << 20;

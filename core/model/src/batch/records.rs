@@ -96,7 +96,7 @@ pub struct Records {
 }
 
 impl Records {
-    /// The records of the batch that begins at the first byte of `batch`, decompressed to at most
+    /// Returns the records of the batch at the start of `batch`. They are decompressed to at most
     /// [`MAX_DECOMPRESSED_BYTES`].
     ///
     /// # Errors
@@ -194,8 +194,8 @@ impl Records {
         Ok(Record { offset, timestamp, key, value, headers })
     }
 
-    /// Reads a key or a value, which is null if its length is negative. Fails with `truncated` if it is
-    /// incomplete.
+    /// Reads a key or a value, which is null if its length is negative. If the field is incomplete, the error
+    /// is the message `truncated`.
     fn read_nullable(
         &self,
         cursor: &mut Cursor<'_>,

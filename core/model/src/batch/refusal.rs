@@ -125,7 +125,7 @@ impl FaultyRecords {
     }
 }
 
-/// Names the rule that the first record breaks.
+/// Names the rule that the first invalid record breaks.
 impl fmt::Display for FaultyRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.total {
@@ -177,9 +177,9 @@ pub enum RecordFault {
         offset: i64,
         /// Its timestamp in milliseconds.
         timestamp: i64,
-        /// Bytes of its key.
+        /// The size of its key in bytes.
         key: usize,
-        /// Bytes of its value.
+        /// The size of its value in bytes.
         value: usize,
     },
 }

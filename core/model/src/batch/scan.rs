@@ -21,7 +21,7 @@ pub(super) struct RecordSummary {
     pub(super) key: Option<usize>,
     /// The value length, or `None` for null.
     pub(super) value: Option<usize>,
-    /// The trace id, if the record is sampled.
+    /// The trace id, if the record has a `traceparent` header with the `sampled` flag.
     pub(super) trace: Option<TraceId>,
 }
 

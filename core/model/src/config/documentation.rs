@@ -23,7 +23,7 @@ pub fn documentation(key: &KeyDef) -> String {
     }
 }
 
-/// The section of the page on how to undo a setting that locks the operator out.
+/// The section of the generated page that explains how to undo a setting that locks the operator out.
 const LOCKOUTS: &str = "
 ## Undoing a setting
 

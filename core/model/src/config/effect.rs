@@ -19,8 +19,8 @@ pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Stan
 /// The value of `sasl.server.callback.handler.class` that makes a listener accept unsigned OAuth tokens.
 pub const UNSECURED_VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 
-/// The values of `sasl.server.callback.handler.class` that verify a token's signature. The second is the name
-/// in Kafka 3.1 to 3.9.
+/// The values of `sasl.server.callback.handler.class` that verify a token's signature. The second is the
+/// class's name in Kafka 3.1 to 3.9.
 const SIGNATURE_HANDLERS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",

@@ -3,7 +3,7 @@
 //! Their values are stored among the cluster defaults as `group/ID/KEY`. Nodes ignore cluster defaults that
 //! they do not know, so this needs no new metadata record and is safe during a rolling upgrade.
 
-/// The values of a group key.
+/// The kind of value that a group key accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupValue {
     /// A number whose default and bounds are broker keys.
@@ -114,7 +114,7 @@ impl GroupKey {
         format!("group/{group}/{}", self.name)
     }
 
-    /// Returns the key of a name that [`GroupKey::stored_name`] produces.
+    /// Returns the group key in a name that [`GroupKey::stored_name`] produced, or `None` for any other name.
     pub(super) fn from_stored_name(stored_name: &str) -> Option<&'static GroupKey> {
         let (_, name) = stored_name.strip_prefix("group/")?.rsplit_once('/')?;
         Self::ALL.iter().find(|key| key.name == name)

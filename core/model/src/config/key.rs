@@ -88,7 +88,7 @@ pub enum BadValue {
         /// Why the value was rejected.
         reason: String,
     },
-    /// A list with nothing between two commas.
+    /// A list has an empty item, as in `compact,`.
     EmptyItem { key: String },
 }
 
@@ -166,7 +166,8 @@ impl KeyDef {
         };
         let value =
             self.parse_canonical(text.trim()).map_err(|reason| invalid_value(text.to_owned(), reason))?;
-        // An empty list is valid, but an empty item in a list, as in `compact,`, is not.
+
+        // An empty list is valid, but an empty item in a list is not.
         let has_empty_item = || !text.trim().is_empty() && text.split(',').any(|item| item.trim().is_empty());
         match self.check {
             Check::EachOf(_) if has_empty_item() => Err(BadValue::EmptyItem { key: self.name.to_owned() }),

@@ -1,6 +1,6 @@
-//! The keys that minikafka's own code reads, with the type that it reads them as. Each constant is declared
-//! by its key's row in `broker_keys.rs`, `minikafka_keys.rs` or `topic_keys.rs`. A type that does not fit the
-//! row does not compile.
+//! Typed constants for the keys that minikafka's own code reads. Each constant is declared by its key's row
+//! in `broker_keys.rs`, `minikafka_keys.rs` or `topic_keys.rs`. A constant whose type does not match its row
+//! fails to compile.
 
 pub use super::broker_keys::constants::*;
 pub use super::minikafka_keys::constants::*;

@@ -62,7 +62,7 @@ impl fmt::Display for Problem {
 pub struct Resolution {
     /// One value per key.
     pub resolved: Resolved,
-    /// Why it cannot be used; empty if it can.
+    /// The errors in the configuration. It can be used only if this is empty.
     pub problems: Vec<Problem>,
     /// Warnings to show to the user.
     pub notes: Vec<Note>,
@@ -186,7 +186,8 @@ impl Merger {
             )));
         }
 
-        // A rejected setting was not applied, so comparing the others with it could report false conflicts.
+        // A rejected setting was not applied, so checking the settings against each other could report false
+        // conflicts.
         if problems.is_empty() {
             if let Some(voter) = resolved.implied_sole_voter() {
                 let source = resolved.source("controller.quorum.bootstrap.servers").clone();

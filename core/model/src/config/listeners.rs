@@ -174,8 +174,9 @@ impl Resolved {
         bootstraps_from_itself.then_some(Voter { id: ControllerId(self.node_id()?), host, port })
     }
 
-    /// The name of the listener that brokers use among themselves: `inter.broker.listener.name`, else
-    /// the one that `security.inter.broker.protocol` names, else PLAINTEXT. As in Kafka, it is in capitals.
+    /// The name of the listener that brokers use among themselves: `inter.broker.listener.name`, else the
+    /// listener that `security.inter.broker.protocol` names, else PLAINTEXT. As in Kafka, the name is in
+    /// upper case.
     pub fn inter_broker_listener(&self) -> String {
         let exists = |name: &&str| self.listeners().unwrap_or_default().iter().any(|it| it.name == *name);
         let by_protocol = || self.get(keys::SECURITY_INTER_BROKER_PROTOCOL).filter(exists);
@@ -185,13 +186,13 @@ impl Resolved {
             .to_ascii_uppercase()
     }
 
-    /// `controller.listener.names`, in capitals.
+    /// `controller.listener.names`, in upper case.
     pub fn controller_listeners(&self) -> Vec<String> {
         self.get(keys::CONTROLLER_LISTENER_NAMES).into_iter().map(str::to_ascii_uppercase).collect()
     }
 
-    /// Parses `listener.security.protocol.map`, with the names in capitals. If the key is not set, controller
-    /// listeners use PLAINTEXT.
+    /// Parses `listener.security.protocol.map`, with the names in upper case. If the key is not set,
+    /// controller listeners use PLAINTEXT.
     pub(super) fn protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, String> {
         const MAP: &str = "listener.security.protocol.map";
         let mut protocols = BTreeMap::new();
@@ -221,7 +222,7 @@ impl Resolved {
     /// Checks the entries of `cordoned.log.dirs`.
     ///
     /// # Errors
-    /// They are neither `*` alone nor log directories of this node.
+    /// An entry is not a log directory of this node, and the list is not just `*`.
     pub fn check_cordoned_dirs(&self, cordoned: &[&str]) -> Result<(), String> {
         let dirs = self.log_dirs();
         match cordoned.iter().find(|dir| !dirs.contains(dir)) {
@@ -286,6 +287,7 @@ impl Resolved {
         if let Some(twice) = duplicate_address(&listeners) {
             conflicts.push(format!("listeners: {twice} has the same address as another listener"));
         }
+
         let controllers = self.controller_listeners();
         if controllers.is_empty() {
             conflicts.push("controller.listener.names is missing, for example CONTROLLER".to_owned());
@@ -301,6 +303,7 @@ impl Resolved {
             )),
             _ => {}
         }
+
         self.check_protocols(&listeners, &controllers, conflicts);
         if roles.broker {
             self.check_broker_listeners(&names, &controllers, conflicts);
@@ -399,6 +402,7 @@ impl Resolved {
                 "controller.quorum.voters is missing, for example 101@host:9093,102@host:9093".to_owned(),
             );
         }
+
         let own_id = self.node_id().map(ControllerId);
         let is_voter = own_id.is_some_and(|id| ids.contains(&id));
         let id_text = own_id.map_or_else(String::new, |id| id.to_string());

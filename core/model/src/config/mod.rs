@@ -83,12 +83,12 @@ impl KeyDef {
     }
 }
 
-/// Returns the key that `listener.name.LISTENER.[MECHANISM.]KEY` overrides, and any other name as it is.
+/// Returns the `KEY` of `listener.name.LISTENER.[MECHANISM.]KEY`. Any other name is returned unchanged.
 pub fn without_listener(name: &str) -> &str {
     syntax::ListenerKey::parse(name).map_or(name, |prefixed| prefixed.key)
 }
 
-/// What output shows in place of a secret.
+/// The text that is shown in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
 /// Whether the value of a broker, topic or stored group key must not be shown. As in Kafka, this includes

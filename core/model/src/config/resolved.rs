@@ -120,22 +120,22 @@ impl Resolved {
         self.maybe_int(key).unwrap_or_else(|| panic!("{key} has no default"))
     }
 
-    /// A number that may be absent.
+    /// The value of an integer key, or `None` if it is null or empty.
     pub fn maybe_int(&self, key: &str) -> Option<i64> {
         self.text(key).map(|text| text.parse().unwrap_or_else(|_| panic!("{key} is not a number")))
     }
 
-    /// A number as a size; negative numbers are 0.
+    /// The value of an integer key as a size. A negative value becomes 0.
     pub fn size(&self, key: &str) -> usize {
         usize::try_from(self.int(key).max(0)).unwrap_or(usize::MAX)
     }
 
-    /// A number of milliseconds; negative numbers are 0.
+    /// The value of an integer key, read as milliseconds. A negative value becomes 0.
     pub fn millis(&self, key: &str) -> Duration {
         Duration::from_millis(u64::try_from(self.int(key)).unwrap_or(0))
     }
 
-    /// A number of seconds; negative numbers are 0.
+    /// The value of an integer key, read as seconds. A negative value becomes 0.
     pub fn seconds(&self, key: &str) -> Duration {
         Duration::from_secs(u64::try_from(self.int(key)).unwrap_or(0))
     }

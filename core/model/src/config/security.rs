@@ -74,9 +74,9 @@ impl fmt::Display for SecurityProtocol {
     }
 }
 
-/// The prefixes of Kafka's security keys that are safe to ignore. They configure how a node logs in to other
-/// nodes with SASL, Kerberos, or Java's security providers. minikafka uses none of these: its nodes
-/// authenticate each other with certificates.
+/// The prefixes of Kafka's security keys that are safe to ignore. They configure Kerberos, Java's security
+/// providers, or the SASL login of one node to another. minikafka uses none of these: its nodes authenticate
+/// each other with certificates.
 const SAFE_PREFIXES: &[&str] = &[
     "sasl.client.callback.handler.class",
     "sasl.kerberos.",
@@ -125,7 +125,7 @@ impl Resolved {
         self.per_listener.get(&format!("listener.name.{listener}.{key}").to_ascii_lowercase())?.text()
     }
 
-    /// The listener's own value of a key, else the node's. `None` if that is null or empty.
+    /// The listener's own value of a key, or else the node's. `None` if the value is null or empty.
     pub fn listener_text(&self, listener: &str, key: &str) -> Option<&str> {
         self.listener_override(listener, key).or_else(|| self.text(key)).filter(|text| !text.is_empty())
     }
@@ -155,6 +155,7 @@ impl Resolved {
 
     /// Checks whether a broker key may be given a value at run time.
     ///
+    /// # Errors
     /// The node is secured, and the key is a security setting that cannot change at run time. Accepting the
     /// value would make the operator believe that it is enforced.
     pub fn check_dynamic_security(&self, key: &str) -> Result<(), String> {

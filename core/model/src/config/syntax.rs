@@ -76,12 +76,12 @@ pub fn split_log_dirs(value: &str) -> Vec<String> {
     directories.iter().map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect()
 }
 
-/// Checks that a PEM value has its `-----END` line. It has none if the lines of the value were not joined
-/// with backslashes. The remaining lines, which may hold a private key, would then be reported as unknown
-/// keys.
+/// Checks that a PEM value has its `-----END` line. That line is missing if the lines of the value were not
+/// joined with backslashes. The remaining lines, which may hold a private key, would then be reported as
+/// unknown keys.
 ///
 /// # Errors
-/// A message that does not quote the value.
+/// The `-----END` line is missing. The message does not quote the value.
 pub fn check_pem_value(key: &str, value: &str) -> Result<(), String> {
     if value.matches("-----BEGIN ").count() > value.matches("-----END ").count() {
         return Err(format!("{key} has no -----END line; end each line but the last with a backslash"));

@@ -19,7 +19,7 @@ pub(super) enum Effect {
     Implemented,
     /// The key works, but a change needs a restart, although Kafka can apply it at run time.
     ReadAtStart,
-    /// The key is accepted with a warning. Related keys share the reason, which is in `effect.rs`.
+    /// The key is accepted with a warning. `REASONS` in `effect.rs` says why it has no effect.
     Ignored,
 }
 
@@ -58,7 +58,7 @@ pub(super) const fn key(
 }
 
 impl Row {
-    /// Describes the key. Only a broker key without effect may lack a description.
+    /// Sets the key's description. Only a broker key without effect may lack a description.
     pub(super) const fn text(self, text: &'static str) -> Row {
         Row { text: Some(text), ..self }
     }

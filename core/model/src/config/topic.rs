@@ -83,7 +83,7 @@ impl fmt::Display for TopicRefusal {
 }
 
 impl TopicRefusal {
-    /// The key that may have been meant.
+    /// Returns the known key that an unknown key most likely misspells.
     pub fn nearest(&self) -> Option<&'static str> {
         match self {
             TopicRefusal::UnknownKey { key } => nearest_key(key),
@@ -185,9 +185,9 @@ impl Resolved {
 
 /// Reduces the synonyms to those that Kafka's DescribeConfigs lists.
 ///
-/// The topic's own value always stays. The broker's entries start at the first one for the primary key, such
-/// as `log.retention.ms`. If only a fallback such as `log.retention.hours` is set, no broker entry is listed
-/// and the value is reported as a default.
+/// The topic's own value is always listed. The broker's entries start at the first one for the primary key,
+/// such as `log.retention.ms`. If only a fallback such as `log.retention.hours` is set, no broker entry is
+/// listed and the value is reported as a default.
 fn listed_synonyms(mut synonyms: Vec<Synonym>, broker_defaults: &[(&str, Unit)]) -> Vec<Synonym> {
     let topic_entries = synonyms.iter().take_while(|synonym| synonym.source == ConfigSource::Topic).count();
     let mut broker_entries = synonyms.split_off(topic_entries);

@@ -1,7 +1,7 @@
 //! The topic keys of Kafka 4.4 and of minikafka, sorted by name. [`table`](super::table) explains the
 //! notation.
 //!
-//! A row without a text shares that of the broker key with the same name.
+//! A row without `.text(...)` uses the description of the broker key with the same name.
 
 use super::key::Check::{Any, AtLeast, Between, EachOf, Fraction, GzipLevel, OneOf, Throttled};
 use super::key::Kind::{Boolean, Double, Int, List, Long, String};

@@ -25,7 +25,7 @@ impl<T> Clone for Key<T> {
 }
 
 impl<T: Setting> Key<T> {
-    /// Names a key, and checks it against the tables.
+    /// Creates a typed key, and checks its name and type against the tables.
     ///
     /// # Panics
     /// If the key does not exist or cannot be read as a `T`. In a constant, that is a compile error:
@@ -59,7 +59,7 @@ impl<T: Setting> Key<T> {
 pub struct TopicKey(&'static str);
 
 impl TopicKey {
-    /// Names a topic key, and checks it against the table.
+    /// Creates a topic key, and checks its name against the table.
     ///
     /// # Panics
     /// If the key does not exist.

@@ -25,7 +25,7 @@ pub enum Kind {
 pub enum TimeUnit {
     /// Kafka's unit.
     Milliseconds,
-    /// Prometheus' unit, for metrics of our own.
+    /// Prometheus' unit, for the metrics that Kafka does not have.
     Seconds,
 }
 
