@@ -86,7 +86,8 @@ pub fn parse(text: &str) -> Vec<(usize, String, String)> {
     settings
 }
 
-/// Formats settings for [`parse`]. The result is ASCII, because Java reads `.properties` files as Latin-1.
+/// Formats settings for [`parse`]. Values are escaped to ASCII, because Java reads `.properties` files as
+/// Latin-1. Keys are written as they are.
 pub fn format<'a>(settings: impl IntoIterator<Item = &'a (String, String)>) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(b'\\') => r"\\".to_owned(),

@@ -35,7 +35,7 @@ impl fmt::Debug for ScramCredential {
     }
 }
 
-/// The text of a credential is malformed. The message never repeats it, because it holds a password.
+/// The text of a credential is malformed. The message never quotes the text, which holds a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidPasswordSpec {
@@ -70,7 +70,7 @@ impl<'a> PasswordSpec<'a> {
     /// `password=a,b` gives the password `a,b`.
     ///
     /// # Errors
-    /// A field is unknown, missing or out of range.
+    /// A field is unknown, repeated or out of range, or the password is missing.
     pub fn parse(mut text: &'a str) -> Result<PasswordSpec<'a>, InvalidPasswordSpec> {
         let mut spec = PasswordSpec { name: "", password: "", iterations: *ITERATIONS.start() };
         let mut seen = Vec::new();

@@ -1,7 +1,8 @@
 //! The macro that plants a bug for the tests to catch.
 
-/// Plants a bug on a line of its own. Read a rule as if that line were absent: without the cargo feature
-/// `seeded-bugs` it does nothing. With it, `source.has(bug)` says whether a test has enabled the bug.
+/// Plants a bug for a test to catch. Without the cargo feature `seeded-bugs` the macro does nothing, so read
+/// the surrounding code as if its line were absent. With the feature, `source.has(bug)` says whether a test
+/// has enabled the bug.
 ///
 /// - `seeded_bug!(source, Name => action)` performs the action, such as an early `return`.
 /// - `seeded_bug!(source, Name => let variable = value)` replaces a variable.

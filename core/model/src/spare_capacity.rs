@@ -1,12 +1,12 @@
-//! Gives back the memory that a long-lived collection has kept from a burst.
+//! Frees the unused capacity that a long-lived collection keeps after a burst.
 
 use std::collections::VecDeque;
 
 /// A collection may always keep space for this many items, so that steady traffic allocates nothing.
 const KEPT_ITEMS: usize = 64;
 
-/// The capacity to shrink a collection to, if it is less than a quarter full. Half of the result stays free, so
-/// calling this after each removal has a constant amortized cost.
+/// Returns the capacity to shrink a collection to, if it is less than a quarter full. At least half of the
+/// new capacity stays free, so calling this after each removal has a constant amortized cost.
 pub fn reduced_capacity(len: usize, capacity: usize) -> Option<usize> {
     let is_mostly_empty = capacity > 2 * KEPT_ITEMS && len < capacity / 4;
     is_mostly_empty.then_some(KEPT_ITEMS.max(2 * len))

@@ -33,7 +33,7 @@ impl TraceId {
         id.parse().ok()
     }
 
-    /// Formats a `traceparent` value with the given span id. The invalid span id 0 becomes 1.
+    /// Formats a sampled `traceparent` value with the given span id. The invalid span id 0 becomes 1.
     pub fn parent(self, span: u64) -> String {
         format!("00-{self}-{:016x}-01", span.max(1))
     }

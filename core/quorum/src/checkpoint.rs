@@ -55,9 +55,9 @@ pub(crate) struct Checkpoint {
     pub(crate) founding: Option<Founding>,
     /// A summary of the vote file as it was last synced.
     pub(crate) vote: VoteDigest,
-    /// The number of the directory that received this voter's damaged files, if it ever had any.
+    /// The `N` of the directory `metadata-damaged.N` to which this voter last moved damaged files, if any.
     pub(crate) damaged_dir: Option<u32>,
-    /// The directory is being formatted; after a crash, start-up finishes the job.
+    /// Whether the directory is being formatted. After a crash, the next start finishes the formatting.
     pub(crate) formatting: bool,
 }
 
@@ -80,7 +80,7 @@ impl Checkpoint {
         }
     }
 
-    /// What `meta.properties` must contain.
+    /// Returns the content that `meta.properties` must have.
     pub(crate) fn meta(&self) -> MetaProperties {
         let cluster = ClusterId(self.cluster_id.clone());
         MetaProperties { cluster, node: self.node_id, directory: self.directory_id }
@@ -116,7 +116,7 @@ impl Checkpoint {
         SLOT_BYTES as u64 - self.synced_slot()
     }
 
-    /// The content of a slot. `path` is only for errors.
+    /// Encodes the checkpoint as the line of a slot. `path` is used only in errors.
     fn line(&self, path: &Path) -> Result<Vec<u8>, MetadataLogError> {
         let json = serde_json::to_string(self).map_err(|error| MetadataLogError::unsupported(path, error))?;
         let line = format!("{:08x} {json}\n", crc32fast::hash(json.as_bytes()));
@@ -127,7 +127,8 @@ impl Checkpoint {
     }
 }
 
-/// The JSON in a slot, if it matches its checksum. After the first line come padding and older bytes.
+/// Returns the JSON in a slot's first line, if it matches its checksum. The rest of the slot is padding or
+/// left over from longer lines.
 fn verified_json(slot: &[u8]) -> Option<&str> {
     let line = slot.split(|byte| *byte == b'\n').next()?;
     let (checksum, json) = str::from_utf8(line).ok()?.split_once(' ')?;
@@ -186,7 +187,7 @@ impl CheckpointFile {
     /// value. It is written to the slot that the last update did not sync. If that write is torn, the other
     /// slot is still intact.
     pub(crate) fn record_commit(&mut self, end: MetadataOffset) -> Result<(), MetadataLogError> {
-        // A majority of others can commit entries that this voter has not synced.
+        // A majority of other voters can commit entries that this voter has not synced.
         let committed_end = Some(end.min(self.current.synced_end));
         if committed_end <= self.current.committed_end {
             return Ok(());

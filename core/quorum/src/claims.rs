@@ -21,19 +21,20 @@ use std::time::Duration;
 
 use minikafka_model::{BrokerId, ControllerId, Founding, FoundingMismatch, Mono};
 
-/// How long a claim lasts after a contact. It outlasts an election in the other cluster.
+/// How long a claim lasts after the claimant's last request. This outlasts an election in the other cluster.
 const LIFETIME: Duration = Duration::from_secs(5);
 /// The most claims that are kept. Beyond that, the least serious is dropped.
 const MAX_CLAIMS: usize = 64;
 
-/// A node that takes this controller for one of its own. The variants are ordered, the most serious first.
+/// A node that treats this controller as a member of its own cluster. The variants are ordered, the most
+/// serious first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claimant {
     /// An active controller that names this one as a voter.
     Leader(ControllerId),
     /// A broker that sends heartbeats, and so serves clients.
     RunningBroker(BrokerId),
-    /// A controller of 0.3.0, which does not say whether it is active.
+    /// A controller of release 0.3.0, which does not say whether it is active.
     OlderRelease(ControllerId),
     /// Any other controller.
     Controller(ControllerId),
@@ -76,7 +77,7 @@ impl Claim {
         matches!(self.claimant, Claimant::Leader(_) | Claimant::RunningBroker(_) | Claimant::OlderRelease(_))
     }
 
-    /// Whether the brokers of this controller must refuse clients, if it is the only voter.
+    /// Whether this claim makes the brokers refuse clients, provided that this controller is the only voter.
     ///
     /// The older founding counts as the real cluster, and its leader shows that it still has a quorum.
     pub fn suspends_sole_voter(&self) -> bool {
@@ -99,7 +100,7 @@ impl Claims {
         }
     }
 
-    /// The claims that have not expired, the most serious first, and one for each node of another founding.
+    /// Returns one unexpired claim for each node whose founding differs from `own`, the most serious first.
     pub fn current(&self, now: Mono, own: Option<Founding>) -> Vec<Claim> {
         let recent = self.0.iter().filter(|(_, (_, last))| now.since(*last) < LIFETIME);
         let claims = recent.filter_map(|(claimant, (founding, _))| {

@@ -1,6 +1,8 @@
-//! The committed metadata: entries applied in order to an image. Every controller has it, active or not.
+//! The committed metadata: entries applied in order to an image. Every controller keeps this image, whether
+//! or not it is active.
 //!
-//! The engine reports each append, truncation and commit of Raft. After a restart the log looks like this:
+//! The engine reports each of Raft's appends, truncations and commits to `Committed`. After a restart the log
+//! looks like this:
 //!
 //! ```text
 //! │ snapshot │ entries from before the restart │ entries appended since │
@@ -44,7 +46,7 @@ impl Committed {
         Committed::at(cluster, image, log.start())
     }
 
-    /// Starts from the image of the entries before `applied`, unless it belongs to another cluster.
+    /// Starts from the image of the entries before `applied`. Fails if the image belongs to another cluster.
     pub(crate) fn at(
         cluster: &ClusterId,
         image: Image,
@@ -74,7 +76,7 @@ impl Committed {
         self.tail.iter().any(|entry| matches!(entry.payload, Payload::Command(_)))
     }
 
-    /// Applies the entries before `end` and reports each. Entries replayed from disk have no delta.
+    /// Applies the entries before `end`, and passes each to `report`. Those replayed from disk have no delta.
     pub(crate) fn apply(
         &mut self,
         end: MetadataOffset,
@@ -111,7 +113,7 @@ impl Committed {
     }
 }
 
-/// The metadata after all intact entries, committed or not.
+/// Builds the image of a scanned log's snapshot and all its intact entries, committed or not.
 pub(crate) fn replay(scan: &Scan, cluster: ClusterId) -> Result<Image, QuorumError> {
     let mut image = match &scan.snapshot {
         Some(snapshot) => decode_snapshot(&snapshot.image)?,
@@ -123,7 +125,7 @@ pub(crate) fn replay(scan: &Scan, cluster: ClusterId) -> Result<Image, QuorumErr
     Ok(image)
 }
 
-/// Applies an entry. Raft's own entries only advance the position.
+/// Applies an entry. Raft's own entries (no-ops and voter sets) only advance the image's position.
 fn apply_entry(image: &mut Image, entry: &Entry) -> Result<Option<Delta>, QuorumError> {
     let position = Position { offset: entry.offset, term: entry.term };
     let Payload::Command(bytes) = &entry.payload else {

@@ -19,7 +19,8 @@ pub struct EngineConfig {
     pub voters: BTreeSet<ControllerId>,
     /// The metadata directory.
     pub directory: PathBuf,
-    /// A broker keeps its replicas in the same directory, so the id in `meta.properties` must not change.
+    /// Whether a broker keeps its replicas in the same directory. If so, the directory id in
+    /// `meta.properties` must not change.
     pub shared_with_broker: bool,
     /// Raft's timeouts.
     pub timers: Timers,
@@ -29,7 +30,7 @@ pub struct EngineConfig {
     pub snapshot_bytes: u64,
     /// `metadata.log.max.snapshot.interval.ms`; zero disables snapshots by age.
     pub snapshot_interval: Duration,
-    /// The least disk space that is held back, so that metadata can change on a full disk; 0 for none.
+    /// The minimum disk space to reserve, so that metadata can still change on a full disk; 0 for none.
     pub reserve_bytes: u64,
     /// The settings of the active controller.
     pub control: ControlConfig,

@@ -48,7 +48,7 @@ pub(crate) struct Directory {
     pub(crate) bug: Option<SeededBug>,
 }
 
-/// The content of a directory that has lost nothing.
+/// The content of a directory that has passed verification.
 struct Verified {
     checkpoint: Checkpoint,
     vote: Vote,
@@ -205,7 +205,8 @@ impl Directory {
         Ok(!names.iter().any(|name| [CHECKPOINT_FILE, VOTE_FILE, LOG_DIR].contains(&name.as_str())))
     }
 
-    /// Checks the files against each other. Lost state is a [`MetadataLogError::Malformed`].
+    /// Checks the files against each other. If synced state was lost, the error is
+    /// [`MetadataLogError::Malformed`].
     fn verify(&self) -> Result<Verified, MetadataLogError> {
         let missing = |name| self.damaged(name, "the file is missing");
         let checkpoint = Checkpoint::read(&*self.disk, &self.config.directory)?;
@@ -252,8 +253,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Requires the vote that the checkpoint records, or an intact later one: the vote file is written first,
-    /// so a crash can leave it one write ahead.
+    /// Checks that the vote file holds the vote that the checkpoint records, or an intact later vote. The
+    /// vote file is written first, so a crash can leave it one write ahead.
     fn verify_vote(&self, vote: &Vote, checkpoint: &Checkpoint) -> Result<(), MetadataLogError> {
         let found = VoteDigest::of(&vote.state);
         let synced = checkpoint.vote;
@@ -269,8 +270,8 @@ impl Directory {
         MetadataLogError::damaged(&self.path(name), what)
     }
 
-    /// Verifies a directory of format version 1. That has no checkpoint, so the files are checked against
-    /// each other.
+    /// Verifies a directory of format version 1. That format has no checkpoint, so the files are checked
+    /// against each other.
     fn verify_version_1(
         &self,
         meta: &MetaProperties,
@@ -278,7 +279,8 @@ impl Directory {
         scan: Scan,
     ) -> Result<Scan, MetadataLogError> {
         let scan = scan.require_plausible(&*self.disk)?;
-        // An incomplete batch may have been synced. With other voters there is no need to take that risk.
+        // An incomplete batch may have been synced. If other voters can supply the log, there is no need to
+        // risk truncating it, so it counts as damage.
         if scan.defect.is_some() && !self.config.is_sole_voter() {
             return Err(scan.into_damage("the last batch is incomplete"));
         }
@@ -308,8 +310,8 @@ impl Directory {
         }
     }
 
-    /// Moves the damaged files aside and formats the directory with a new id. It keeps its founding, so
-    /// that it rejoins only the same cluster. Returns the event that reports this.
+    /// Moves the damaged files aside and formats the directory with a new id. The founding is kept, so that
+    /// the controller rejoins only the same cluster. Returns the event that reports this.
     fn reset(
         &self,
         damage: MetadataLogError,
@@ -344,7 +346,7 @@ impl Directory {
         Ok(QuorumEvent::storage(self.config.id, QuorumEvent::DAMAGED, text))
     }
 
-    /// The content of `meta.properties` when both it and the checkpoint are lost.
+    /// Rebuilds the content of `meta.properties` after both that file and the checkpoint were lost.
     fn reconstruct_meta(&self, rng: &mut StdRng) -> Result<MetaProperties, QuorumError> {
         // In format version 1 the voter set has the id that a broker in this directory uses.
         let voters = catch_damage(self.vote_file().load())?.unwrap_or_default().voters;
@@ -357,9 +359,9 @@ impl Directory {
         })
     }
 
-    /// The checkpoint with which to format the directory. An empty log always gets a new voter id, even if
-    /// `meta.properties` has survived: under the old id, the quorum would rely on votes and entries that are
-    /// gone.
+    /// Builds the checkpoint with which to format the directory. An empty log always gets a new voter id,
+    /// even if `meta.properties` has survived: under the old id, the quorum would rely on votes and entries
+    /// that are gone.
     fn checkpoint_with_new_identity(
         &self,
         old: Option<MetaProperties>,
@@ -372,7 +374,7 @@ impl Directory {
             Some(old) if self.config.shared_with_broker => old,
             Some(old) => MetaProperties { directory, ..old },
             None => {
-                // Several voters would each draw another cluster id, so theirs must be configured.
+                // Only a sole voter may generate a cluster id. Several voters would each get a different one.
                 let drawn =
                     if self.config.is_sole_voter() { Some(random_uuid(rng).to_string()) } else { None };
                 let cluster = self.config.cluster_id.clone().or(drawn).ok_or(QuorumError::NoClusterId)?;
@@ -386,7 +388,8 @@ impl Directory {
         Ok(checkpoint)
     }
 
-    /// Gives the directory the identity in `checkpoint`, and moves damaged files aside if that says so.
+    /// Gives the directory the identity in `checkpoint`, and moves the old files aside if `damaged_dir` is
+    /// set.
     ///
     /// Writing the checkpoint commits the new identity. The steps after it can be repeated after a crash.
     fn format(&self, checkpoint: Checkpoint) -> Result<(), MetadataLogError> {

@@ -28,14 +28,14 @@ pub fn decode_entry(batch: &Bytes) -> Result<Entry, EntryError> {
 /// What a controller has seen committed.
 #[derive(Debug)]
 pub struct Commit {
-    /// The offset below which it has seen every entry committed.
+    /// The controller knows every entry below this offset to be committed.
     pub end: MetadataOffset,
-    /// The founding of those entries, which tells them from another cluster's.
+    /// The identity of the cluster that wrote those entries, as opposed to another with the same cluster id.
     pub founding: Option<Founding>,
 }
 
-/// Reads the checkpoint of a metadata directory. `None` if it has none, or one of a release that did not
-/// store the commit offset.
+/// Reads the checkpoint of a metadata directory. Returns `None` if there is no checkpoint, or if it comes
+/// from a release that did not store the commit offset.
 ///
 /// # Errors
 /// The checkpoint cannot be read.

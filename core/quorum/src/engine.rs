@@ -69,7 +69,7 @@ impl<R> Engine<R> {
         Engine::start(Directory { disk: Arc::clone(disk), config, bug: None }, seed, now)
     }
 
-    /// Opens the directory on top of its space reserve, and builds the engine.
+    /// Creates the disk space reserve (`engine/space.rs`), opens the directory and builds the engine.
     fn start(mut directory: Directory, seed: u128, now: Now) -> Result<Self, QuorumError> {
         // All writes go through the reserve's disk, which gives up reserved space when the real one is full.
         let bytes = directory.config.reserve_bytes;
@@ -139,8 +139,8 @@ impl<R> Engine<R> {
         }
     }
 
-    /// Gives Raft an input, and performs the effects. A stalled engine drops the input, as a network may. A
-    /// forced recovery takes the messages for itself, and drops the rest.
+    /// Gives Raft an input, and performs the effects. A stalled engine drops the input, as a network may.
+    /// During a forced recovery, messages go to the recovery instead, and all other inputs are dropped.
     fn pass_to_raft(&mut self, now: Now, input: raft::Input) -> Result<(), QuorumError> {
         if self.stall.is_none() {
             match (&mut self.voter.recovery, input) {
@@ -223,7 +223,7 @@ impl<R> Engine<R> {
         Ok(())
     }
 
-    /// Decides the periodic tasks and the commands that wait, and appends their entries as one proposal.
+    /// Decides the periodic tasks and the waiting commands, and appends their entries as one proposal.
     fn decide_and_propose(&mut self, now: Now) -> Result<(), QuorumError> {
         self.assert_decisions_match_log();
 
@@ -328,7 +328,7 @@ impl<R> Engine<R> {
             (Some(stall), _) => stall.retry_at,
             (None, Some(recovery)) => recovery.next_probe,
             (None, None) => {
-                // Commands that Raft would refuse are no reason to wake, or the runtime would spin.
+                // Do not wake up for commands that Raft would refuse, or the runtime would spin.
                 let can_propose = self.raft().accepts_proposals().is_ok();
                 let decision = if can_propose { self.queue.next_decision() } else { None };
                 decision.into_iter().chain(self.queue.next_deadline()).fold(self.raft().deadline(), Mono::min)

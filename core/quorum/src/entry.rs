@@ -1,8 +1,9 @@
 //! The format of a Raft entry on disk: a record batch with one record.
 //!
 //! The entry's offset is the batch's base offset, and its term is the batch's leader epoch. The batch CRC
-//! covers neither, so readers know which offset to expect and the record's key repeats the term. The value
-//! is the kind (one byte) and the content. Entries of format version 1 have no key.
+//! covers neither. So readers compare the offset with the one they expect, and the record's key repeats the
+//! term. The record's value is the payload's kind (one byte) and its content. Entries of format version 1
+//! have no key.
 
 use std::ops::Range;
 
@@ -14,9 +15,9 @@ use minikafka_model::{MetadataOffset, Offset, Term, WallMs};
 use minikafka_raft::{Entry, LogReadError, Payload, PayloadError};
 use minikafka_storage::{LogReader, ReadLimit};
 
-/// Where a batch header has its base offset.
+/// The bytes of a batch header that hold the base offset.
 const BASE_OFFSET: Range<usize> = 0..8;
-/// Where a batch header has its leader epoch.
+/// The bytes of a batch header that hold the leader epoch.
 const LEADER_EPOCH: Range<usize> = 12..16;
 
 /// Why bytes are not the expected entry.
@@ -79,7 +80,7 @@ pub(crate) fn decode(bytes: &Bytes, offset: MetadataOffset) -> Result<Decoded, E
     Ok(Decoded { entry, size: header.size, term_verified: record.key.is_some() })
 }
 
-/// Reads and verifies the entries in `from..upto`: at least one if there is one, then as many as fit.
+/// Reads and verifies as many entries of `from..upto` as fit in `max_bytes`, but always the first one.
 ///
 /// # Errors
 /// The log cannot be read there, or is damaged.

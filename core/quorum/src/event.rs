@@ -23,7 +23,7 @@ pub struct QuorumEvent {
     /// Its kind: `quorum_election`, `quorum_truncation`, `quorum_snapshot`, `quorum_vote`, `quorum_voters`,
     /// `quorum_leader`, `quorum_storage`, `shutdown`, `refusal`.
     pub kind: &'static str,
-    /// A short word that programs may compare.
+    /// A machine-readable reason code.
     pub reason: &'static str,
     /// The controller that reports it.
     pub controller: ControllerId,

@@ -102,7 +102,7 @@ impl Batch {
         DecisionContext { now, next: self.next, seed: rng.random(), deadline }
     }
 
-    /// Takes a decision's records as one entry, and its events. Returns its response.
+    /// Adds a decision to the batch: its records as one entry, and its events. Returns its response.
     fn add(&mut self, decision: Decision) -> Response {
         if !decision.records.is_empty() {
             let entry = encode_records(&decision.records);
@@ -186,7 +186,7 @@ impl<R> EventQueue<R> {
     }
 
     /// Starts to decide on top of the committed `image`. `last` is the last entry of the log, which is beyond
-    /// the image if entries of Raft's own are uncommitted.
+    /// the image if Raft has appended a no-op or a voter set that is not committed yet.
     pub(crate) fn activate(&mut self, now: Mono, image: Image, last: Position) {
         debug_assert!(self.awaits_activation(last.term), "only the inactive leader of this term activates");
 
@@ -246,15 +246,15 @@ impl<R> EventQueue<R> {
         self.pending.iter().map(|pending| pending.deadline).chain(waiting).min()
     }
 
-    /// When [`EventQueue::decide`] has work.
+    /// The time at which [`EventQueue::decide`] next has work, if any.
     pub(crate) fn next_decision(&self) -> Option<Mono> {
         let ready = self.control.is_active() && !self.waiting.is_empty() && self.pending.len() < MAX_PENDING;
         // Time zero has always passed, so it means "at once".
         if ready { Some(Mono::default()) } else { self.control.next_wake() }
     }
 
-    /// Makes the decisions for one proposal whose first entry goes to `next`. The entries before
-    /// `committed` are committed.
+    /// Makes the decisions for one proposal. `next` is the position of its first entry, and `committed` is
+    /// Raft's commit offset.
     pub(crate) fn decide(
         &mut self,
         now: Now,

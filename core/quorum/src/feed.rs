@@ -5,7 +5,8 @@
 //! [`Cursor`], and calls [`Feed::next`] from its own thread.
 //!
 //! Committed entries never change, unless the controllers were wiped or restored from a backup. A broker may
-//! then have applied entries that no longer exist. So its last entry is compared before it gets the next.
+//! then have applied entries that no longer exist. So the feed compares a broker's last entry with its own
+//! before it sends further entries.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,7 +47,8 @@ pub struct Cursor {
     pub next: MetadataOffset,
     /// The term of the entry before it, if known.
     pub last_term: Option<Term>,
-    /// The CRC-32 of that entry's records, if known. A quorum that was wiped uses the same terms again.
+    /// The CRC-32 of that entry's records, if known. The term alone is not enough, because a quorum that was
+    /// wiped uses the same terms again.
     pub last_checksum: Option<u32>,
     /// When the broker's request arrived.
     pub opened: Mono,
@@ -126,7 +128,7 @@ impl State {
             return if own.at.term != broker_term || has_other_records { Some(own.at) } else { None };
         }
 
-        // The broker's last entry is in the snapshot, which keeps only the term of its own last one. Terms
+        // The broker's last entry is in the snapshot, which keeps only the term of its final entry. Terms
         // never fall, so an earlier entry cannot have a higher term.
         let snapshot = self.snapshot.as_ref()?;
         let last = Position { offset: MetadataOffset(snapshot.end.0 - 1), term: snapshot.term };
@@ -135,8 +137,8 @@ impl State {
         if is_possible { None } else { Some(last) }
     }
 
-    /// Up to `max_entries` entries from `from` on. The one that takes their size beyond `max_bytes` is the
-    /// last.
+    /// Returns up to `max_entries` entries from `from` on. It stops after the entry that takes their total
+    /// size beyond `max_bytes`.
     fn read(&self, from: MetadataOffset, max_entries: usize, max_bytes: usize) -> Vec<Arc<FeedEntry>> {
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -162,7 +164,8 @@ impl Feed {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds the next committed entry. Raft's own are included without records, so that offsets have no gaps.
+    /// Adds the next committed entry. Raft's no-ops and voter sets are included without records, so that
+    /// offsets have no gaps.
     pub(crate) fn publish(&self, entry: &Entry, time: WallMs) {
         let records = match &entry.payload {
             Payload::Command(records) => records.clone(),
@@ -195,7 +198,7 @@ impl Feed {
         self.state().end()
     }
 
-    /// Whether the last entry that a broker remembers is missing, or another is in its place.
+    /// Whether the last entry that a broker has applied is missing from the feed, or differs from the feed's.
     pub(crate) fn lacks(&self, used: &UsedIds) -> bool {
         let state = self.state();
         if used.applied.offset >= state.end() {

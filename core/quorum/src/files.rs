@@ -42,7 +42,7 @@ pub(crate) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, MetadataLogEr
     disk.exists(path).at(DiskOp::List, path)
 }
 
-/// The sorted names in a directory; none if it is missing.
+/// Lists the names in a directory, sorted. A missing directory gives an empty list.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, MetadataLogError> {
     let entries = if_found(disk.list(dir)).at(DiskOp::List, dir)?;
     Ok(entries.into_iter().flatten().map(|entry| entry.name).collect())
@@ -76,7 +76,7 @@ pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), 
     let written = file.write_at(bytes, 0).and_then(|()| file.sync()).at(DiskOp::Write, &staged);
     drop(file);
     if written.is_err() {
-        // The disk may be full, so the partial file gives its space back.
+        // Remove the partial file to free its space, because the disk may be full.
         drop(disk.remove_file(&staged));
         return written;
     }

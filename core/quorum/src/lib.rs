@@ -1,5 +1,6 @@
 //! Commits the cluster's metadata. This is a controller without its runtime: it joins the state machine that
-//! decides ([`minikafka_control`]) to Raft ([`minikafka_raft`]) and to the files of the metadata directory.
+//! decides commands ([`minikafka_control`]) to Raft ([`minikafka_raft`]) and to the files of the metadata
+//! directory.
 //!
 //! Read `engine.rs` first, and then `engine/tasks.rs` and `event_queue.rs`.
 //!

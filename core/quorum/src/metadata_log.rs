@@ -3,7 +3,7 @@
 //! An operation that fails for lack of space or descriptors can be repeated with the same arguments.
 //!
 //! A snapshot moves the log start and deletes the closed segments that it contains. A segment is closed at
-//! 64 MiB or after seven days, or earlier if `engine/snapshots.rs` wants its space back.
+//! 64 MiB or after seven days, or earlier if `engine/snapshots.rs` needs to free its space.
 //!
 //! A Raft term is stored as the log's leader epoch, and each entry is one record batch (`entry.rs`).
 
@@ -97,7 +97,8 @@ impl MetadataLog {
             Opening { clean: false, recovery_point: None, start_offset: start, high_watermark: start, now };
         let (mut log, _) = Log::open(disk, dir, config, opening)?;
 
-        // Opening has read the segments again, and cuts off what it cannot use.
+        // `Log::open` has read the segments again and truncated anything unusable. It must agree with the
+        // scan.
         if log.end_offset().0 != scan.end().0 {
             return Err(scan.into_damage(format!("a second read ended at offset {}", log.end_offset())));
         }
@@ -168,19 +169,19 @@ impl MetadataLog {
         snapshot.write(&*self.disk, &self.dir)?;
         self.snapshot = Some(snapshot);
 
-        // The entries go only now that the snapshot is durable.
+        // Delete the entries only now that the snapshot is durable.
         if let Some(epochs) = self.log.advance_start(Offset(end.0))? {
             epochs.run()?;
         }
         Ok(self.log.retain(now, Offset(end.0))?.removal.run(&*self.disk)?)
     }
 
-    /// The bytes of the newest snapshot; 0 if there is none.
+    /// The size of the newest snapshot in bytes; 0 if there is none.
     pub(crate) fn snapshot_size(&self) -> u64 {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.info.size)
     }
 
-    /// The bytes of all segments, including entries below the log start.
+    /// The size of all segments in bytes, including entries below the log start.
     pub(crate) fn size(&self) -> u64 {
         self.log.size()
     }

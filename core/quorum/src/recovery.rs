@@ -38,7 +38,8 @@ pub(crate) struct Recovery {
     empty: BTreeMap<ControllerId, DirectoryId>,
     /// When the engine next probes the other voters, or finishes.
     pub(crate) next_probe: Mono,
-    /// The operator has chosen a controller that never had metadata. Finishing would found a second cluster.
+    /// Whether this controller never had any metadata. Finishing the recovery would then create a second
+    /// cluster with the same cluster id.
     pub(crate) has_no_metadata: bool,
 }
 
@@ -92,7 +93,8 @@ impl Recovery {
         config.voters.iter().copied().filter(|id| *id != config.id && !self.empty.contains_key(id)).collect()
     }
 
-    /// Replaces the log by the recovered snapshot. The request is removed last, so a crash repeats this.
+    /// Replaces the log by the recovered snapshot. The file `force-recovery` is removed last, so the recovery
+    /// runs again after a crash.
     pub(crate) fn finish(
         &self,
         directory: &Directory,
@@ -116,8 +118,8 @@ impl Recovery {
         let offset = best.end();
         let mut records = records_to_skip_lost_ids(&image);
         if !image.founding().is_some_and(Founding::has_id) {
-            // The founding id tells this cluster from others with the same cluster id, and the brokers
-            // remember it. If its entry was lost to the damage, it is restored from the checkpoint.
+            // The founding id distinguishes this cluster from others with the same cluster id, and the
+            // brokers remember it. If its entry was lost to the damage, it is restored from the checkpoint.
             records.extend(checkpoint.founding.filter(|founding| founding.has_id()).map(Record::Founding));
         }
         image.apply(Position { offset, term }, &records)?;

@@ -18,7 +18,7 @@
 //!
 //! 1. The first pass copies the segments that start at offsets 0 and 8.
 //! 2. The node truncates its log to offset 6, which deletes segment 8. Then segment 0 grows to offset 12.
-//! 3. The second pass updates segment 0. The copy still has segment 8, whose offsets now lie inside segment 0.
+//! 3. The second pass updates segment 0. The copy still has segment 8, which now overlaps segment 0.
 //!
 //! The scan passes over such a *leftover* segment, and the repair deletes it.
 
@@ -85,7 +85,7 @@ pub(crate) struct Scan {
     pub(crate) snapshot: Option<Snapshot>,
     /// The entries after the snapshot, up to the first defect.
     pub(crate) entries: Vec<Entry>,
-    /// What has ended the scan early, if anything.
+    /// The defect that ended the scan early, if any.
     pub(crate) defect: Option<Defect>,
     /// The segments to keep, in order. The repair deletes all others.
     segments: Vec<Segment>,
@@ -104,8 +104,8 @@ impl Scan {
     /// Like [`Scan::read`], for a log that is known to reach `synced_end`.
     ///
     /// A scan that ends earlier may have begun in a leftover segment, so this tries to begin in each earlier
-    /// segment too. In the module's example, a snapshot that ends at offset 9 makes the scan begin in the stale
-    /// segment 8, although the log is in segment 0.
+    /// segment too. In the module's example, a snapshot that ends at offset 9 makes the scan begin in the
+    /// stale segment 8, although the log is in segment 0.
     pub(crate) fn read_reaching(
         disk: &dyn Disk,
         dir: &Path,
@@ -126,8 +126,9 @@ impl Scan {
         Ok(scan)
     }
 
-    /// The most up-to-date log in a metadata directory, among the current one and those that were moved aside
-    /// as damaged. A damaged snapshot is ignored, because segments that start at zero make up for it.
+    /// Scans the current log of a metadata directory and those that were moved aside as damaged, and returns
+    /// the most up-to-date one. A damaged snapshot is ignored, because the segments can make up for it if
+    /// they start at offset 0.
     pub(crate) fn salvage(disk: &dyn Disk, root: &Path) -> Result<Scan, MetadataLogError> {
         let read = |parent: &Path| {
             let dir = parent.join(files::LOG_DIR);
@@ -243,8 +244,9 @@ impl Scan {
         Ok(self.defect.is_none())
     }
 
-    /// The byte position of the first entry after the snapshot. `None` if the segment does not lead there,
-    /// which happens after a crash while a snapshot from the leader replaces the log.
+    /// Returns the byte position of the first entry after the snapshot. Returns `None` if the segment ends
+    /// before the snapshot does or disagrees with it, which happens after a crash while a snapshot from the
+    /// leader replaces the log.
     fn skip_snapshot(&mut self, path: &Path, base: MetadataOffset, bytes: &Bytes) -> Option<usize> {
         let start = self.start();
         let mut position = 0;
@@ -312,7 +314,7 @@ impl Scan {
     }
 
     /// The error for a log that ends too early. It names the damage that the scan has found, which is the
-    /// likely cause. Without any, it gives `why` and the end of the log.
+    /// likely cause. If the scan found none, it gives `why` and the end of the log.
     pub(crate) fn into_damage(self, why: impl Display) -> MetadataLogError {
         if let Some(defect) = self.defect {
             return defect.error;
@@ -333,7 +335,7 @@ impl Scan {
         }
     }
 
-    /// Requires every entry below `synced_end`.
+    /// Fails unless the log has every entry below `synced_end`.
     pub(crate) fn require_entries_below(self, synced_end: MetadataOffset) -> Result<Scan, MetadataLogError> {
         if self.end() < synced_end {
             return Err(self.into_damage(format!("the log is missing from here to offset {synced_end}")));

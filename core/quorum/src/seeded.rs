@@ -9,7 +9,7 @@ pub enum SeededBug {
     DamageCutAsTornTail,
     /// No space is reserved, so a full disk stalls the controller.
     NoReserve,
-    /// Messages from a controller of another founding reach Raft.
+    /// Messages from a controller of another founding (a second cluster with the same id) reach Raft.
     FoundingsNotCompared,
     /// A controller fences the brokers whose heartbeats it has missed during its own pause.
     OwnPauseCountsAsSilence,

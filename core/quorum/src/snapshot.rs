@@ -27,7 +27,7 @@ pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
 /// A snapshot file in memory.
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
-    /// What Raft knows about it.
+    /// The snapshot's description for Raft.
     pub(crate) info: SnapshotInfo,
     /// The whole file.
     pub(crate) bytes: Bytes,
@@ -77,7 +77,7 @@ impl Snapshot {
         Ok((Snapshot { info, bytes, image }, decoded))
     }
 
-    /// Reads and verifies the newest snapshot in a directory: that of the highest term, then offset.
+    /// Reads and verifies the newest snapshot in a directory. Snapshots are ordered by term, then by offset.
     pub(crate) fn newest(disk: &dyn Disk, dir: &Path) -> Result<Option<Snapshot>, MetadataLogError> {
         let newest = files::list(disk, dir)?.iter().filter_map(|name| parse_name(name)).max();
         let Some((term, end)) = newest else { return Ok(None) };

@@ -27,8 +27,8 @@ pub(crate) struct Store {
 impl Store {
     /// Makes the term, the vote and the committed voter set durable.
     pub(crate) fn save_vote(&mut self, state: &HardState) -> Result<(), MetadataLogError> {
-        // A follower can learn that a voter set is committed before it has synced that entry. The vote
-        // file must not name an entry that a crash can still take.
+        // A follower can learn that a voter set is committed before it has synced that entry. The vote file
+        // must not name an entry that a crash can still lose.
         if state.voters.as_ref().is_some_and(|set| set.offset >= self.checkpoint.get().synced_end) {
             self.sync()?;
         }
@@ -62,7 +62,7 @@ impl Store {
 
     /// Replaces the log by a snapshot.
     pub(crate) fn install(&mut self, snapshot: Snapshot, now: WallMs) -> Result<(), MetadataLogError> {
-        // The old log may reach beyond the snapshot, and those entries go too.
+        // The old log may reach beyond the snapshot, and those entries are removed too.
         let end = snapshot.info.end;
         self.checkpoint.update(|checkpoint| {
             checkpoint.synced_end = checkpoint.synced_end.min(end);

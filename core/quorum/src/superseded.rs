@@ -23,12 +23,12 @@ pub struct Membership<'a> {
     pub endpoint: &'a str,
     /// The newest voter set that the controller knows to be committed.
     pub voters: &'a VotersAt,
-    /// The operator lets this controller take its vote back from a successor with one of these directory ids,
+    /// The directory ids of the successors from which the operator lets this controller take its vote back,
     /// for example with `minikafka.force.registration.over`.
     pub forced_over: &'a [DirectoryId],
 }
 
-/// A voter's directory has a successor on another host.
+/// The error for a voter's directory that was replaced by one on another host.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "controller {id} at {endpoint:?} was replaced by the one at {successor:?}. To keep the newer directory, \
@@ -36,7 +36,6 @@ pub struct Membership<'a> {
      with minikafka.force.registration.over={newer}, or with a file force-registration in its metadata directory \
      (\"Replacing a host\" in docs/operating/deploy.md)"
 )]
-/// The error for a voter's directory that was replaced by one on another host.
 pub struct Superseded {
     id: ControllerId,
     endpoint: String,

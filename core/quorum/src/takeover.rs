@@ -4,8 +4,8 @@
 //! 2. It fences them all, and the standby controllers pass that on.
 //! 3. Every leader resigns, although clients and followers reach it.
 //!
-//! The active controller cannot tell this from the death of all brokers. A standby can, because they report
-//! it.
+//! The active controller cannot tell this from the death of all brokers. A standby can, because the brokers
+//! report the unreachable controller to it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,8 @@ impl Takeover {
 
     /// Whether to campaign now. `rank` counts the standby controllers with a lower id.
     ///
-    /// More brokers must gain a controller than may lose one, or the leadership could move back and forth.
+    /// The reporters must outnumber the other unfenced brokers, which might be unable to reach this
+    /// controller. Otherwise the leadership could move back and forth.
     pub(crate) fn is_due(&mut self, now: Mono, unfenced: impl Iterator<Item = BrokerId>, rank: u32) -> bool {
         let served = unfenced.filter(|id| !self.reports.contains_key(id)).count();
         if self.reports.len() <= served {

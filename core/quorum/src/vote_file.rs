@@ -48,7 +48,7 @@ struct StoredVoters {
     endpoints: Endpoints,
 }
 
-/// A summary of a vote that recognises both an altered and an older one.
+/// A summary of the vote file's content, which can detect both an altered file and an older copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoteDigest {
     pub(crate) term: Term,

@@ -90,7 +90,7 @@ pub struct Limits {
     pub in_flight: usize,
     /// Bytes of a snapshot in one message.
     pub snapshot_chunk_bytes: usize,
-    /// Maximum payload bytes that the leader has appended and not committed. Beyond it proposals are refused.
+    /// Maximum payload bytes that the leader has appended and not committed. Further proposals are refused.
     pub uncommitted_bytes: usize,
 }
 
@@ -113,8 +113,8 @@ pub struct RaftConfig {
     /// The `directory.id` of this node's metadata directory. If it differs from the id in the voter set, the
     /// directory was wiped.
     pub directory: DirectoryId,
-    /// The configured voters (`controller.quorum.voters`), this node among them, or none if it joins a
-    /// quorum. The voter set in the log replaces them.
+    /// The configured voters (`controller.quorum.voters`). They include this node, or are empty if it joins
+    /// an existing quorum. The voter set in the log takes precedence.
     pub voters: BTreeSet<ControllerId>,
     /// The heartbeat interval and the timeouts.
     pub timers: Timers,
@@ -127,7 +127,7 @@ pub struct RaftConfig {
 /// Why a node cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The node does not find itself among the voters.
+    /// This node is not among the configured voters.
     #[error(
         "controller {id} is not in controller.quorum.voters ({voters:?}): add it there or correct node.id"
     )]

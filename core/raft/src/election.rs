@@ -38,7 +38,7 @@ impl Raft {
         self.count_votes(now, log, out)
     }
 
-    /// Enters the next term, votes for itself and requests the other votes. A sole voter wins at once.
+    /// Enters the next term, votes for this node and requests the other votes. A sole voter wins at once.
     pub(crate) fn start_election(
         &mut self,
         now: Mono,
@@ -155,7 +155,8 @@ impl Raft {
         let term = request.term;
         let pre_vote = request.pre_vote;
 
-        // These refusals keep the term, so a candidate cannot depose a leader that a majority can reach.
+        // After these refusals this node keeps its own term, so a candidate cannot depose a leader that a
+        // majority can reach.
         let keeps_term = matches!(refusal, Some(VoteRefusal::HasLeader | VoteRefusal::OldTerm));
         if !pre_vote && !keeps_term {
             self.adopt_term(now, term, from, out);

@@ -20,7 +20,7 @@ pub enum RaftEvent {
         /// Whether the old leader requested it.
         transfer: bool,
     },
-    /// This node leads.
+    /// This node was elected leader.
     Elected {
         term: Term,
         /// The voters that voted for it.

@@ -115,7 +115,8 @@ impl Follower {
     }
 }
 
-/// The offset of the first committed entry that the request contradicts, if any. The node then halts.
+/// Returns the offset of the first committed entry that the request contradicts, if any. Such a conflict
+/// halts the node.
 ///
 /// In plain Raft this cannot happen. But a quorum that was restored from a copy uses the same terms again for
 /// other entries, so contents are compared as well as terms.

@@ -48,7 +48,7 @@ impl Raft {
         self.node.view.end()
     }
 
-    /// The newest voter set known to be committed: what a snapshot of the committed state carries.
+    /// The newest voter set known to be committed. A snapshot of the committed state carries this set.
     pub fn committed_voters(&self) -> Option<&VotersAt> {
         self.node.hard.voters.as_ref()
     }
@@ -63,10 +63,10 @@ impl Raft {
         self.node.voters()
     }
 
-    /// Whether this change would be appended now.
+    /// Checks whether this change would be appended now.
     ///
     /// # Errors
-    /// The reason it would not.
+    /// Returns the reason why the change would be refused.
     pub fn check_voter_change(&self, now: Mono, change: &VoterChange) -> Result<(), VoterChangeError> {
         let leader = self.as_leader().ok_or(VoterChangeError::NotLeader)?;
         leader.voters_after(&self.node, now, change)?;
@@ -89,10 +89,10 @@ impl Raft {
         self.node.election_deadline
     }
 
-    /// Whether a proposal would be appended now.
+    /// Checks whether a proposal would be appended now.
     ///
     /// # Errors
-    /// The reason it would be rejected.
+    /// Returns the reason why a proposal would be refused.
     pub fn accepts_proposals(&self) -> Result<(), RefusedProposal> {
         let leader = self.as_leader().ok_or(RefusedProposal::NotLeader { leader: self.leader() })?;
         let smallest_proposal_bytes = 1;

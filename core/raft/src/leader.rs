@@ -70,8 +70,8 @@ struct SuccessorRank {
 impl Leader {
     /// Creates the state of a newly elected leader, and appends and sends the first entry of its term.
     ///
-    /// A leader commits older entries only through an entry of its own term. Without this first one, they
-    /// would wait for the next proposal. It is a no-op, or the voter set if the cluster is new.
+    /// A leader commits older entries only through an entry of its own term. Without this first entry, they
+    /// would wait for the next proposal. The entry is a no-op, or the voter set if the cluster is new.
     pub(crate) fn elected(
         node: &mut Node,
         now: Mono,
@@ -195,7 +195,7 @@ impl Leader {
     ) -> Result<(), Broken> {
         let limits = node.config.limits;
         let view = &node.view;
-        // The transport may report a connection to an observer before it is listed.
+        // The transport may report a connection to an observer before that observer is in `progress`.
         let Some(progress) = self.progress.get_mut(&to) else { return Ok(()) };
 
         loop {
@@ -246,7 +246,7 @@ impl Leader {
         }
     }
 
-    /// Whether this leader can have sent, in its current term, the request that a response echoes. The term
+    /// Whether this leader could have sent, in its current term, the request that a response echoes. The term
     /// in the response does not prove that:
     ///
     /// 1. A request that this node sent as the leader of term 1 is delayed, and the node wins term 3.
@@ -351,7 +351,8 @@ impl Leader {
         })
     }
 
-    /// The number of voters that have responded within the check-quorum time, with this node if it is one.
+    /// The number of voters that have responded within the check-quorum time, including this node if it
+    /// counts.
     pub(crate) fn reachable_voters(&self, node: &Node, now: Mono) -> usize {
         let mut reachable = if node.counts_itself() { 1 } else { 0 };
         for (&id, progress) in &self.progress {
@@ -381,7 +382,7 @@ impl Leader {
         reached_by_majority(contacts, node.majority())
     }
 
-    /// Gives up a late transfer, and sends the heartbeats that are due.
+    /// Gives up a leadership transfer that has timed out, and sends the heartbeats that are due.
     pub(crate) fn tick(
         &mut self,
         node: &mut Node,
@@ -415,7 +416,8 @@ impl Leader {
         }
     }
 
-    /// Transfers the leadership to `preferred` if that can lead, or else to the most up-to-date voter.
+    /// Transfers the leadership to `preferred` if that voter counts and has responded, or else to the most
+    /// up-to-date voter.
     pub(crate) fn start_transfer(
         &mut self,
         node: &Node,
@@ -464,8 +466,8 @@ impl Leader {
     }
 }
 
-/// Where to probe after a follower has rejected a request. It goes back by a term at a time, instead of by an
-/// entry.
+/// Returns the offset to probe after a follower has rejected a request. The search goes back one term at a
+/// time, instead of one entry at a time.
 ///
 /// `conflict` has the term of the follower's mismatching entry, and the offset at which that term starts in
 /// its log. If that log is merely too short, the term is `None` and the offset is the log's end.

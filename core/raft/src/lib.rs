@@ -11,7 +11,7 @@
 //!
 //! 1. call [`Raft::step`] with the time, a read-only view of the log ([`RaftLog`]) and one [`Input`];
 //! 2. perform the returned [`Effect`]s **in order**, each finished before the next is begun: a `SaveVote` is
-//!    durable before a message behind it leaves, an `Append` is written (not yet synced) before the next
+//!    durable before any later message is sent, and an `Append` is written (not yet synced) before the next
 //!    `step`;
 //! 3. after one or more `Sync` effects, make the log durable once and report [`Input::Persisted`];
 //! 4. call `step` with [`Input::Tick`] no later than [`Raft::deadline`].

@@ -13,7 +13,7 @@ pub struct LogReadError(pub String);
 
 /// Read-only view of the log on disk, given to every [`crate::Raft::step`].
 pub trait RaftLog {
-    /// Offset of the first entry still there; entries before it live in the snapshot.
+    /// Offset of the first entry in the log. Earlier entries are only in the snapshot.
     fn start(&self) -> MetadataOffset;
 
     /// Offset after the last entry written (synced or not).

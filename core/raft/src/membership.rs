@@ -69,8 +69,8 @@ impl Node {
     }
 
     /// Whether this node may campaign: the quorum knows it by its current directory, or it may bootstrap a
-    /// new cluster. A voter may still campaign while its removal is not committed, because nobody else might
-    /// win:
+    /// new cluster. A voter may still campaign while its removal is not committed, because it may be the only
+    /// one that can win:
     ///
     /// 1. Voter 1 leads voters 1 and 2. It appends its own removal, and restarts before voter 2 has that
     ///    entry.
@@ -147,9 +147,10 @@ impl Node {
         out.push(Effect::SaveVote(self.hard.clone()));
     }
 
-    /// For a voter that has returned with a new directory: the set that admits it, and its old directory.
+    /// Returns the voter set that admits a voter's new directory, together with the voter's old directory.
     ///
-    /// `None` if it is not a voter, its directory is unchanged, or another change must be committed first.
+    /// Returns `None` if the node is not a voter, its directory is unchanged, or another change must be
+    /// committed first.
     pub(crate) fn voter_set_admitting(
         &self,
         voter: ControllerId,

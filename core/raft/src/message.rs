@@ -67,7 +67,7 @@ pub struct VoteRequest {
     pub term: Term,
     /// Whether this is a pre-vote, which changes no state at the receiver (KIP-996).
     pub pre_vote: bool,
-    /// The candidate's log.
+    /// The end of the candidate's log.
     pub log: LogEnd,
     /// The candidate's directory.
     pub directory: DirectoryId,
@@ -98,11 +98,11 @@ pub struct VoteResponse {
 /// Why a vote was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub enum VoteRefusal {
-    /// The request is of an old term.
+    /// The request has a stale term.
     OldTerm,
     /// The voter is in contact with a leader.
     HasLeader,
-    /// The candidate's log ends before the voter's.
+    /// The candidate's log is less up to date than the voter's: its last term is older, or it is shorter.
     LogBehind,
     /// The voter has voted for another candidate in this term.
     AlreadyVoted,

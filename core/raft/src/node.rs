@@ -46,7 +46,8 @@ pub(crate) struct Node {
     /// Whether this node may take part in the first election of a new cluster. It may not if it joins an
     /// existing quorum, or if its log is empty because it was damaged.
     pub(crate) may_bootstrap: bool,
-    /// The controllers that the transport reaches, and this one. Those that are not voters are observers.
+    /// The controllers that the transport reaches, and this node itself. Those that are not voters are
+    /// observers.
     pub(crate) connected: Endpoints,
     /// The seeded bug that a test has enabled, if any.
     pub(crate) faults: Faults,

@@ -1,4 +1,4 @@
-//! The error of decoding an entry.
+//! The error for an entry whose payload cannot be decoded.
 
 /// Why the bytes of an entry cannot be decoded as a payload.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -114,7 +114,7 @@ impl Progress {
         self.probe_checksum
     }
 
-    /// Starts again from `next`, one message at a time until the position is found.
+    /// Starts probing at `next`, with one request at a time until the logs are found to match.
     pub(crate) fn probe(&mut self, next: MetadataOffset) {
         self.next = next;
         self.probing = true;

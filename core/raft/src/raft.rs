@@ -59,7 +59,7 @@ pub struct Raft {
     pub(crate) node: Node,
     pub(crate) role: Role,
     reported_role: ReportedRole,
-    /// Whether it has emitted [`Effect::Halt`]. It then ignores all input.
+    /// Whether this node has emitted [`Effect::Halt`]. It then ignores all input.
     halted: bool,
 }
 
@@ -473,8 +473,8 @@ impl Raft {
         }
     }
 
-    /// Protects the entries below `end`, which this node knew to be committed before its restart. It halts
-    /// if a leader contradicts them.
+    /// Protects the entries below `end`, which this node knew to be committed before its restart. The node
+    /// halts if a leader contradicts them.
     ///
     /// Raft itself does not need to remember the commit offset. But a leader whose quorum was restored or
     /// wiped would overwrite what may be the last copy.

@@ -1,6 +1,6 @@
 //! Seeded random timeouts, the only randomness in this crate.
 //!
-//! The transcripts in `tests/data` depend on the sequence of this algorithm.
+//! The transcripts in `core/raft/tests/data` depend on the exact numbers that this generator produces.
 
 use std::time::Duration;
 

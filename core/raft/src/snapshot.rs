@@ -45,7 +45,8 @@ pub(crate) struct DownloadStatus {
 }
 
 impl Leader {
-    /// Sends the next chunk of the newest snapshot, or an empty one if the response to the last is overdue.
+    /// Sends the next chunk of the newest snapshot, or an empty chunk if the response to the previous one is
+    /// overdue.
     pub(crate) fn send_snapshot_chunk(
         &mut self,
         node: &Node,

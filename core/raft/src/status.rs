@@ -75,7 +75,7 @@ pub struct VoterStatus {
     pub last_contact: Option<Mono>,
     /// The last time it was known to hold all of the leader's log.
     pub last_caught_up: Option<Mono>,
-    /// Whether its acknowledgements and votes count (its directory is the committed one).
+    /// Whether its acknowledgements and votes count. They do only if its directory id is the committed one.
     pub counts: bool,
     /// Whether it is being sent a snapshot.
     pub snapshot: bool,
@@ -89,7 +89,7 @@ pub enum Waiting {
         /// Voters that have not responded or whose log is not empty.
         missing: Vec<ControllerId>,
     },
-    /// This node's directory is not the one the quorum knows: it waits until the leader has admitted it.
+    /// The quorum knows this node by another directory id, so it waits until the leader admits the new one.
     Admission {
         /// The directory the quorum knows.
         known: DirectoryId,

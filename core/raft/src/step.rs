@@ -33,11 +33,11 @@ pub enum Input {
         /// and replaced since.
         last_term: Term,
     },
-    /// The voter closed or reset its connection. A timeout does not count.
+    /// The given voter closed or reset its connection. A timeout does not count.
     PeerClosed(ControllerId),
-    /// A connection to this voter was established.
+    /// A connection to the given voter was established.
     PeerOpened(ControllerId),
-    /// Transfer leadership to this voter or, by default, the most up-to-date one.
+    /// Transfer leadership to the given voter or, by default, the most up-to-date one.
     TransferLeadership {
         /// The target of the transfer.
         to: Option<ControllerId>,
@@ -122,7 +122,8 @@ pub enum Effect {
     InstallSnapshot(SnapshotInfo),
     /// Record this event.
     Event(RaftEvent),
-    /// An invariant was violated. The node has halted, and the process should exit.
+    /// An invariant was violated, or the log cannot be read. The node has halted and ignores further input.
+    /// After a violated invariant, the process should exit.
     Halt(Broken),
 }
 
@@ -143,7 +144,7 @@ pub enum RefusedProposal {
     Busy,
 }
 
-/// A violated invariant.
+/// Why a node has halted: a violated invariant, or an unreadable log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
     /// A leader's request contradicts an entry that this node knows to be committed.
@@ -163,7 +164,7 @@ pub enum Broken {
     /// Two leaders in one term.
     #[error("controller {other} acts as leader of term {term}, which this node leads")]
     TwoLeaders { other: ControllerId, term: Term },
-    /// A peer has committed entries beyond the end of the leader's log.
+    /// A peer that granted its vote has committed entries beyond the end of this candidate's log.
     #[error("controller {peer} holds {end} committed entries, more than the log of the leader")]
     LostCommitted {
         /// The peer that reported the entries.

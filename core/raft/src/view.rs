@@ -26,8 +26,8 @@ pub(crate) struct View {
     spans: VecDeque<TermRun>,
     /// The voter sets of the snapshot and of the log, oldest first.
     voters: VecDeque<VotersAt>,
-    /// The entries at the end of the log that were written by this process and may not be readable or
-    /// committed yet.
+    /// Copies of the last entries, which this process has appended. They are kept until they are committed
+    /// and durable, and may not be readable from the log yet.
     tail: VecDeque<Entry>,
 }
 
@@ -256,7 +256,7 @@ impl View {
         Ok(entries)
     }
 
-    /// Payload bytes of the entries at the end that are still in memory, from `from` on.
+    /// The payload bytes of the entries in the in-memory tail, from the offset `from` on.
     pub(crate) fn tail_bytes_from(&self, from: MetadataOffset) -> usize {
         self.tail.iter().filter(|entry| entry.offset >= from).map(|entry| entry.payload.len()).sum()
     }

@@ -1,7 +1,7 @@
 //! Adds and removes voters, one at a time (KIP-853, and section 4.1 of Ongaro's dissertation).
 //!
-//! Nodes switch to a new set at different times, each when it appends the entry. That is safe because any
-//! majorities of two sets that differ by one voter overlap.
+//! Nodes switch to a new set at different times, each when it appends the entry. That is safe because the old
+//! and the new set differ by one voter, so any majority of one overlaps any majority of the other.
 //!
 //! A new voter starts as an *observer*: a controller of the cluster that connects to the leader and copies
 //! the log without having a vote.

@@ -79,7 +79,7 @@ pub(super) fn render(set: &CharSet, dialect: Dialect) -> String {
 }
 
 impl Scanner {
-    /// Adds the other case of each member, if case is ignored.
+    /// Adds the upper and lower case variants of each character in the set, if case is ignored.
     pub(super) fn case_folded(&self, mut set: CharSet) -> CharSet {
         if !self.flags.ignore_case {
             return set;
@@ -119,8 +119,8 @@ impl Scanner {
         }
     }
 
-    /// Evaluates `\d`, `\W` and the like by their letter. A capital negates the class, except in `\R` (a line
-    /// break).
+    /// Returns the set for the letter of an escape such as `\d` or `\W`. A capital letter negates the class,
+    /// except in `\R` (a line break).
     pub(super) fn predefined(&self, letter: char) -> CharSet {
         let mut set = parse_valid_class(match (letter.to_ascii_lowercase(), self.flags.unicode_classes) {
             ('d', true) => r"\d",

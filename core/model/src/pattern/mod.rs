@@ -24,7 +24,8 @@ const MAX_RE2_REPEAT: u32 = 1000;
 /// The engine for which an expression was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// RE2/J, which Kafka uses for subscriptions. The translation matches only ASCII, as topic names are.
+    /// RE2/J, which Kafka uses for subscriptions. The translation matches only ASCII, because topic names are
+    /// ASCII.
     Re2,
     /// `java.util.regex`. The translation may need a backtracking engine.
     Java,
@@ -39,10 +40,10 @@ pub struct SyntaxError {
     index: usize,
 }
 
-/// An expression in Rust's syntax. Its groups have numbers only.
+/// An expression translated into Rust's syntax. Named groups have become numbered groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Translation {
-    /// The expression, without anchors.
+    /// The translated expression. No anchors are added around it.
     pub text: String,
     /// The number of each group that had a name.
     pub names: BTreeMap<String, usize>,
@@ -51,7 +52,8 @@ pub struct Translation {
 /// Translates an expression.
 ///
 /// # Errors
-/// The dialect rejects it, or it uses one of Java's `\X`, `\N{name}` and Unicode blocks.
+/// The expression is invalid in its dialect, or uses an unsupported feature of Java's: `\X`, `\N{name}` or a
+/// Unicode block.
 pub fn translate(source: &str, dialect: Dialect) -> Result<Translation, SyntaxError> {
     let mut translator = Translator {
         scanner: Scanner::new(source, dialect),
@@ -196,7 +198,7 @@ impl Translator {
         Ok(())
     }
 
-    /// Appends a reference to a group. If that group has not been opened yet, the reference matches nothing.
+    /// Appends a reference to a group. If that group has not been opened yet, the reference never matches.
     fn push_backreference(&mut self, group: usize) {
         let flag = if self.scanner.flags.ignore_case { "i" } else { "" };
         let text =

@@ -49,7 +49,7 @@ impl Scanner {
         self.peek().inspect(|_| self.position += 1)
     }
 
-    /// Consumes ASCII `text` if it comes next.
+    /// Consumes the ASCII `text` if it comes next, and returns whether it did.
     pub(super) fn eat(&mut self, text: &str) -> bool {
         let found = self.rest().iter().copied().take(text.len()).eq(text.chars());
         if found {
@@ -65,7 +65,7 @@ impl Scanner {
         text
     }
 
-    /// Skips what Java's flag `x` ignores.
+    /// Skips whitespace and `#` comments if Java's flag `x` is set.
     pub(super) fn skip_comments(&mut self) {
         while self.flags.comments {
             self.take(usize::MAX, |c| c.is_ascii_whitespace());

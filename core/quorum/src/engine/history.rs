@@ -20,16 +20,16 @@ use crate::snapshot::Snapshot;
 impl<R> Engine<R> {
     /// The founding that this controller belongs to. `None` while it is new.
     ///
-    /// Until it has committed one, this is the founding of the leader that sent its first entries.
+    /// Until the controller has committed a founding, this is the founding of the leader that sent its first
+    /// entries.
     pub fn founding(&self) -> Option<Founding> {
         let source = if self.has_empty_log() { None } else { self.voter.source_founding };
         self.committed_founding().or(source)
     }
 
-    /// The founding of the committed entries. The checkpoint normally has the better answer, because right
-    /// after a start the image lacks the entries that have not been replayed yet. The exception is a stored
-    /// founding without an id, from an older release: the image may have the entry that has since assigned
-    /// one.
+    /// The founding of the committed entries. The checkpoint normally takes precedence, because right after a
+    /// start the image lacks the entries that have not been replayed yet. The exception is a stored founding
+    /// without an id, from an older release: the image may have the entry that has since assigned one.
     fn committed_founding(&self) -> Option<Founding> {
         let stored = self.voter.store.checkpoint.get().founding;
         if stored.is_some_and(Founding::has_id) { stored } else { self.image().founding().or(stored) }

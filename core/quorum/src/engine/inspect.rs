@@ -29,7 +29,7 @@ impl<R> Engine<R> {
         if self.is_detached() { Status { role: RoleName::Follower, leader: None, ..status } } else { status }
     }
 
-    /// Why this controller takes no part in the quorum, if Raft's status does not say so.
+    /// Explains why this controller takes no part in the quorum, for the causes that Raft's status omits.
     pub fn blocked(&self) -> Option<String> {
         if let Some(stall) = &self.stall {
             return Some(stall.cause.clone());
@@ -72,7 +72,8 @@ impl<R> Engine<R> {
         }
     }
 
-    /// Describes what is lacking, if a write waits or the reserve is in use.
+    /// Describes the lack of disk space or file descriptors, if the engine is stalled or is using its disk
+    /// space reserve.
     pub fn shortage(&self) -> Option<String> {
         let path = self.directory.config.directory.display();
         match &self.stall {
@@ -114,7 +115,7 @@ impl<R> Engine<R> {
         self.image().cluster()
     }
 
-    /// This voter's directory id. It changes when synced state is lost.
+    /// The directory id under which the quorum knows this voter. It changes when synced state is lost.
     #[expect(clippy::misnamed_getters, reason = "the quorum knows this directory by the voter id")]
     pub fn directory_id(&self) -> DirectoryId {
         self.voter.store.checkpoint.get().voter_id

@@ -18,17 +18,17 @@ pub enum Input<R> {
         founding: Option<Founding>,
         message: Message,
     },
-    /// A connection to this voter was established.
+    /// A connection to the given voter was established.
     PeerOpened(ControllerId),
-    /// This voter closed its connection.
+    /// The given voter closed its connection.
     PeerClosed(ControllerId),
     /// Transfer leadership to the voter with the longest log.
     TransferLeadership,
-    /// A broker reaches this controller, but not the active one.
+    /// A broker reports that it can reach this controller, but not the active one.
     Unreachable { broker: BrokerId, active: ControllerId },
     /// A command from a broker.
     Command(Request<R>),
-    /// Adds or removes a voter. The reply comes when that is committed.
+    /// Adds or removes a voter. The reply is sent once the change is committed.
     ChangeVoters { change: VoterChange, deadline: Mono, reply: R },
 }
 
@@ -71,6 +71,6 @@ pub struct Stats {
     pub damage_found: u64,
     /// Whether a write waits for space or file descriptors.
     pub stalled: bool,
-    /// Whether the disk has no space to restore the reserve.
+    /// Whether the disk is too full to restore the space reserve (`engine/space.rs`).
     pub disk_full: bool,
 }

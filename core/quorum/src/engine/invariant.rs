@@ -1,7 +1,7 @@
 //! Asserts, in debug builds, that Raft, the files, the image, the feed and the event queue agree.
 //!
-//! Raft changes its own state first, and the others follow as its effects are performed. So they are compared
-//! only when no effect waits.
+//! Raft changes its own state first, and the other components follow as its effects are performed. So they
+//! are compared only when no effect is pending.
 
 use minikafka_metadata::Image;
 use minikafka_model::MetadataOffset;

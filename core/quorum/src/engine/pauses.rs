@@ -15,13 +15,13 @@ use super::state::Engine;
 use crate::event::QuorumEvent;
 use crate::seeded::SeededBug;
 
-/// After this long without a pulse the engine is stalled, usually by its disk.
+/// After this long without a pulse, the engine's thread counts as hung, usually in a disk operation.
 const STALL_TIME: Duration = Duration::from_secs(3);
 
-/// Shows other threads that the engine has run.
+/// A timestamp that shows other threads when the engine last ran.
 #[derive(Debug, Clone, Copy)]
 pub struct Pulse {
-    /// When the runtime took it.
+    /// When the runtime took this pulse.
     at: Mono,
     /// Whether the quorum has voters that can go on without this controller.
     has_other_voters: bool,
@@ -31,7 +31,7 @@ impl Pulse {
     /// The runtime polls even an idle engine, and takes its pulse, at least this often.
     pub const INTERVAL: Duration = Duration::from_millis(500);
 
-    /// How long the engine has been stalled, if it is.
+    /// How long the engine's thread has not run, or `None` if that is less than `STALL_TIME`.
     pub fn stalled_for(self, now: Mono) -> Option<Duration> {
         let age = now.since(self.at);
         if age >= STALL_TIME { Some(age) } else { None }
@@ -46,14 +46,14 @@ impl Pulse {
 }
 
 impl<R> Engine<R> {
-    /// The proof, for other threads, that the engine has run at `now`.
+    /// Returns a pulse, which tells other threads that the engine ran at `now`.
     pub fn pulse(&self, now: Mono) -> Pulse {
         let has_other_voters = !self.is_sole_voter();
         seeded_bug!(self.directory.bug, StalledControllerKeepsBrokers => let has_other_voters = false);
         Pulse { at: now, has_other_voters }
     }
 
-    /// Notes when the next poll happens if nothing delays it.
+    /// Records when the next poll is due, so that a late poll can be detected.
     pub(super) fn expect_next_poll(&mut self, now: Mono) {
         self.poll_due = self.next_wake().clamp(now, now.after(Pulse::INTERVAL));
     }

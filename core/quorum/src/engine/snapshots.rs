@@ -25,7 +25,7 @@ use crate::snapshot::MAX_SNAPSHOT_BYTES;
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
 /// A log up to this size keeps its segment after a snapshot, because a new one would take as much space.
 const DISK_BLOCK_BYTES: u64 = 4096;
-/// On a full disk, the log must exceed its snapshot by a quarter of the smallest reserve to be replaced.
+/// On a full disk, the log must exceed its snapshot by a quarter of `reserve_bytes` before it is replaced.
 const MARGINS_PER_RESERVE: u64 = 4;
 
 impl<R> Engine<R> {
@@ -100,7 +100,7 @@ impl<R> Engine<R> {
             return Ok(());
         }
 
-        // A majority of others may have committed entries that this voter has not synced yet.
+        // A majority of other voters may have committed entries that this voter has not synced yet.
         store.sync()?;
         let image = encode_snapshot(&committed.image);
         if !self.reserve.can_afford(image.len() as u64) {
@@ -113,7 +113,7 @@ impl<R> Engine<R> {
         committed.bytes_since_snapshot = 0;
         self.changed_since = None;
 
-        // The snapshot stands even if the deletion fails, so the brokers' feed starts from it in any case.
+        // The snapshot is valid even if the deletion fails, so the brokers' feed starts from it in any case.
         let deleted = self.maybe_delete_active_segment(now);
         self.feed.reset(self.log());
         Ok(deleted?)
@@ -146,9 +146,10 @@ impl<R> Engine<R> {
     }
 
     /// Replaces the log, the image and the feed by the received snapshot, and reports the result to Raft. A
-    /// corrupt snapshot is fetched again. One of another cluster or history is a fatal error.
+    /// corrupt snapshot is fetched again. A snapshot of another cluster or history (`history.rs`) is a fatal
+    /// error.
     pub(super) fn install_snapshot(&mut self, now: Now, info: &SnapshotInfo) -> Result<(), QuorumError> {
-        // The buffer is kept until the end, because this is repeated if a write lacks space.
+        // The buffer is kept until the end, because this function runs again if a write lacks space.
         let bytes = Bytes::copy_from_slice(&self.voter.incoming_snapshot);
         let input = if let Some((snapshot, image)) = self.log().verify_snapshot(info, bytes) {
             let committed = Committed::at(self.cluster_id(), image, info.end)?;

@@ -18,7 +18,7 @@ use crate::event_queue::{CommandError, Outcome};
 
 /// The wait before a failed write is repeated, and between two checks of the reserve.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
-/// The reserve grows by its smallest size for this many partitions, each of which may change a few times.
+/// The reserve grows by `reserve_bytes` for this many partitions, each of which may change a few times.
 const PARTITIONS_PER_RESERVE: u64 = 512;
 
 impl<R> Engine<R> {
@@ -74,8 +74,8 @@ impl<R> Engine<R> {
         self.stall = Some(Stall { cause, retry_at: now.after(RETRY_BACKOFF) });
     }
 
-    /// The response to a command that arrives during a stall. With other voters, it sends the broker to them.
-    /// A sole voter cannot be replaced, so it keeps responding to heartbeats.
+    /// The response to a command that arrives during a stall. If there are other voters, NOT_CONTROLLER sends
+    /// the broker to them. A sole voter cannot be replaced, so it keeps responding to heartbeats.
     pub(super) fn stalled_outcome(&self, command: &Command, cause: &str) -> Outcome {
         if self.is_detached() {
             return Err(CommandError::not_executed(ErrorCode::NotController, cause));

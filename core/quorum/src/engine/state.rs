@@ -21,7 +21,7 @@ use crate::store::Store;
 use crate::takeover::Takeover;
 
 /// One controller. After its inputs, and at [`Engine::next_wake`], the runtime calls [`Engine::poll`] and
-/// [`Engine::sync`] and delivers [`Engine::take_outputs`]. Every error that it returns is fatal.
+/// [`Engine::sync`] and delivers [`Engine::take_outputs`]. Every error that the engine returns is fatal.
 #[derive(Debug)]
 pub struct Engine<R> {
     /// The disk and the settings, from which `voter` is opened.
@@ -48,13 +48,13 @@ pub struct Engine<R> {
     pub(super) takeover: Takeover,
     /// The feature levels and endpoints of the controllers.
     pub(super) peers: Peers,
-    /// What the runtime has yet to take, apart from the responses in `queue`.
+    /// The outputs that the runtime has not taken yet, apart from the responses in `queue`.
     pub(super) outputs: Vec<Output<R>>,
     /// When the oldest change that is in no snapshot was applied.
     pub(super) changed_since: Option<Mono>,
     /// The earliest time for the next snapshot, after one has failed for lack of space or descriptors.
     pub(super) snapshot_retry_at: Mono,
-    /// When the next poll is expected. A much later one shows that the process was paused, or has waited for
+    /// When the next poll is expected. A much later poll shows that the process was paused, or has waited for
     /// its disk.
     pub(super) poll_due: Mono,
     /// The counters and `disk_full`. [`Engine::stats`] fills in the other gauges.
@@ -188,10 +188,11 @@ pub(super) struct Stall {
 /// What the runtime has reported about the controllers.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// The highest level of `minikafka.version` that each supports; `None` while it is not connected.
+    /// The highest level of `minikafka.version` that each controller supports; `None` while it is not
+    /// connected.
     pub(super) levels: BTreeMap<ControllerId, Option<u16>>,
     /// The endpoints in `controller.quorum.voters`.
     pub(super) configured: Endpoints,
-    /// The endpoints at which the transport reaches controllers now, and this one's own.
+    /// The endpoints at which the transport now reaches other controllers, and this controller's own.
     pub(super) connected: Endpoints,
 }

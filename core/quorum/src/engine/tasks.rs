@@ -1,13 +1,13 @@
 //! Performs Raft's effects, and the engine's own writes, strictly in order.
 //!
-//! Raft relies on that order: the effect that saves a vote precedes the one that sends it. So all of them go
-//! through one queue of *tasks*, and none overtakes a task that has failed.
+//! Raft relies on that order: the effect that saves a vote precedes the one that sends it. So all writes and
+//! effects go through one queue of *tasks*, and none overtakes a task that has failed.
 //!
-//! | A task fails because | The engine |
+//! | Cause of a failure | What the engine does |
 //! |---|---|
-//! | Space or file descriptors are lacking | *Stalls*: Raft gets no input until a retry succeeds |
-//! | An entry cannot be read back | Saves its image as a snapshot, and reopens the directory as a start does |
-//! | Of anything else | Returns the error, which stops the node |
+//! | No disk space or file descriptors | *Stalls*: Raft gets no input until a retry succeeds |
+//! | An entry cannot be read back | Saves its image as a snapshot, and reopens the directory |
+//! | Anything else | Returns the error, which stops the node |
 
 use minikafka_metadata::Position;
 use minikafka_model::{MetadataOffset, Mono, Now};
@@ -28,7 +28,7 @@ impl<R> Engine<R> {
     }
 
     /// Runs the queued tasks, and those that they add, until none is left or the engine stalls. A stall is
-    /// not an error. It ends when a later call gets through all tasks.
+    /// not an error. It ends when a later call completes all tasks.
     pub(super) fn run_tasks(&mut self, now: Now) -> Result<(), QuorumError> {
         if self.stall.as_ref().is_some_and(|stall| now.mono < stall.retry_at) {
             return Ok(());
@@ -44,8 +44,8 @@ impl<R> Engine<R> {
                 Err(QuorumError::Read(error)) => {
                     self.report("read-failed", format!("{error}; verifying the metadata directory"));
                     self.queue.resign();
-                    // The other tasks are dropped with the Raft node that requested them. The image in
-                    // memory is intact, and its snapshot may make the damaged entry unnecessary.
+                    // The other tasks are dropped with the Raft node that requested them. The image in memory
+                    // is intact, and a snapshot of it may cover the damaged entry.
                     self.tasks = [Task::Snapshot, Task::Reopen].into();
                 }
                 other => other?,

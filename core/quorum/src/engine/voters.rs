@@ -25,7 +25,7 @@ impl<R> Engine<R> {
         self.peers.configured = endpoints;
     }
 
-    /// Sets the endpoints at which the transport reaches other controllers, and this one's own.
+    /// Sets the endpoints at which the transport reaches other controllers, and this controller's own.
     pub fn set_connected(&mut self, endpoints: Endpoints) {
         self.peers.connected = endpoints;
     }
@@ -47,8 +47,8 @@ impl<R> Engine<R> {
         Ok(())
     }
 
-    /// The endpoints of the voters, if the set is still static or one of them has moved.
-    /// `None` if they are all stored already, or one is unknown.
+    /// Returns the endpoints to store, if the voter set is still static or a voter has moved. Returns `None`
+    /// if they are all stored already, or if the endpoint of any voter is unknown.
     fn changed_endpoints(&self) -> Option<Endpoints> {
         let voters = &self.raft().latest_voters()?.voters;
 
@@ -83,7 +83,7 @@ impl<R> Engine<R> {
     fn check_voter_change(&self, now: Mono, change: &VoterChange) -> Result<(), CommandError> {
         use VoterChangeError as Error;
 
-        // The disk takes no write. If there are other voters, one of them may lead by now.
+        // A stalled engine cannot write. If there are other voters, one of them may lead by now.
         if let Some(stall) = &self.stall {
             let code =
                 if self.is_detached() { ErrorCode::NotController } else { ErrorCode::KafkaStorageError };
