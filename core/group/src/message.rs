@@ -42,12 +42,12 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The broker itself.
+    /// Returns the caller for requests that the broker makes itself.
     pub fn broker() -> Caller {
         Caller { client_id: String::new(), address: [0; 4].into(), version: 0, requester: None }
     }
 
-    /// Formats the address as Java does.
+    /// Formats the address as Java does, for example `/10.0.0.1`.
     pub(crate) fn host(&self) -> String {
         format!("/{}", self.address.to_canonical())
     }
@@ -80,7 +80,7 @@ pub enum Body {
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
     /// OffsetCommit for partitions that exist. Each topic has both its name and its id.
     Commit(OffsetCommitRequest),
-    /// TxnOffsetCommit, in the same form. The transaction coordinator has confirmed the producer.
+    /// TxnOffsetCommit, converted to an OffsetCommit. The transaction coordinator has verified the producer.
     TransactionalCommit(ProducerStamp, OffsetCommitRequest),
     /// Ends a transaction for all groups of the partition. See [`Request::marker`].
     Marker {
@@ -93,8 +93,8 @@ pub enum Body {
     Fetch {
         /// The member and the partitions.
         request: RequestGroup,
-        /// Whether to wait for commits that are being replicated, and to report those of open
-        /// transactions.
+        /// Whether to wait for commits that are being replicated, and to return UNSTABLE_OFFSET_COMMIT for
+        /// partitions in which an open transaction has written an offset.
         require_stable: bool,
     },
     /// OffsetDelete, by topic name and partitions.
@@ -143,7 +143,7 @@ impl Request {
     /// Runs the checks that come before the coordinator is looked up.
     ///
     /// # Errors
-    /// The request is invalid on any broker.
+    /// Returns the error code if the request is invalid, whichever broker coordinates its group.
     pub fn validate(&self, config: &GroupConfig) -> Result<(), ErrorCode> {
         if self.group_id.len() > MAX_STRING_BYTES {
             return Err(ErrorCode::InvalidGroupId);
@@ -228,7 +228,7 @@ contents! {
     ShareOffsets(Vec<(TopicPartition, Option<ShareOffset>)>)
 }
 
-/// Something to log or count.
+/// An event for the broker's log or metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupEvent {
     /// The named group has a reason to rebalance.

@@ -2,8 +2,8 @@
 //! This lets an application change its protocol in a rolling restart.
 //!
 //! `group.rs` *upgrades* a classic group when the first KIP-848 member joins, and *downgrades* it when the
-//! last has left. In between, it is a consumer group that also serves classic members. The generation becomes
-//! the epoch and back, so that the members' requests stay valid.
+//! last has left. In between, it is a consumer group that also serves classic members. A conversion turns the
+//! generation into the group epoch, or the reverse, so that the members' requests stay valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ use crate::operation::Operation;
 use crate::record::{CLASSIC_GROUP, Key};
 use crate::session::holder;
 
-/// Converts a classic group with members, for a joining KIP-848 member with this instance id. If it is
-/// refused, the group stays as it is.
+/// Converts a non-empty classic group to a consumer group when a KIP-848 member joins. `instance` is that
+/// member's instance id. If the upgrade is refused, the group stays as it is.
 pub(crate) fn upgrade(
     op: &mut Operation,
     group: &mut ClassicGroup,
@@ -52,7 +52,7 @@ pub(crate) fn upgrade(
         members.insert(id.clone(), upgrade_member(member, group.generation, op.cx.image).map_err(reject)?);
     }
 
-    // A consumer group frees a partition as soon as one owner gives it up, so there must be no second.
+    // A consumer group frees a partition as soon as one owner gives it up, so none may have two owners.
     let mut assigned = BTreeSet::new();
     if !members.values().flat_map(|member| &member.target).all(|partition| assigned.insert(*partition)) {
         return Err(reject("a partition is assigned to more than one member"));

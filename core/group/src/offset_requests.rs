@@ -2,8 +2,8 @@
 //!
 //! These are the rules of OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete and DeleteGroups, for
 //! every kind of group. The coordinator passes in the group, which is `Absent` if it does not exist, and the
-//! table of offsets. That table runs ahead of the high watermark. An offset of an open transaction is
-//! *pending*.
+//! table of offsets. That table includes commits above the high watermark. An offset of an open transaction
+//! is *pending*.
 //!
 //! `Outcome::AfterCommit` holds a response until the coordinator's log is replicated up to its present end.
 
@@ -83,8 +83,8 @@ fn check_transactional_committer(
         return Ok(());
     }
 
-    // The caller's version is one of TxnOffsetCommit. The check runs as for a recent OffsetCommit, and the
-    // errors that the caller does not know are translated.
+    // `caller.version` is a TxnOffsetCommit version. Run the check as for a recent OffsetCommit, and
+    // translate the errors that an older client does not know.
     let as_offset_commit = Caller { version: COMMIT_NOT_FOUND, ..caller.clone() };
     match check_committer(op, group, &as_offset_commit, request) {
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
@@ -127,8 +127,8 @@ pub(crate) fn commit(
     let codes = write_offsets(op, group, offsets, request, producer);
     let written = codes.iter().filter(|code| **code == ErrorCode::None).count();
 
-    // Offsets belong to a group, so create an empty one. It needs no record, because a load creates it again
-    // from its offsets.
+    // Offsets belong to a group, so create an empty one. The group needs no record, because loading the log
+    // recreates it from its offsets.
     if written > 0 && matches!(group, Group::Absent) {
         *group = Group::Classic(ClassicGroup::default());
     }
@@ -181,8 +181,7 @@ fn write_offsets(
             }
 
             // Note the group's progress in the commit history. A transaction may still abort, so a
-            // transactional commit notes the stored offset, which an earlier transaction has committed,
-            // instead of its own.
+            // transactional commit notes the previously stored offset instead of its own.
             let stored = offsets.get(op.group_id, &name, partition.partition_index).map(|value| value.offset);
             let progress = if producer.is_some() { stored } else { Some(partition.committed_offset) };
             if let Some(offset) = progress {
@@ -249,7 +248,7 @@ pub(crate) fn fetch(
 }
 
 /// The offsets that one OffsetFetch may see. For each partition, an entry in `unstable` takes precedence over
-/// one in `older`, and that over the `latest` value.
+/// one in `older`, which takes precedence over the `latest` value.
 struct VisibleOffsets<'a> {
     latest: &'a Offsets,
     /// The values at the high watermark of the offsets that have changed since.
@@ -360,7 +359,8 @@ fn partition_error(partition_index: i32, code: ErrorCode) -> FetchedGroupPartiti
     FetchedGroupPartition { error_code: code.code(), ..partition_response(partition_index, None) }
 }
 
-/// Handles OffsetDelete (KIP-496). A topic keeps its offsets while a member subscribes to it, or might.
+/// Handles OffsetDelete (KIP-496). A topic's offsets cannot be deleted while a member subscribes to it, or
+/// while the members' subscriptions are unknown.
 pub(crate) fn delete_offsets(
     op: &mut Operation,
     group: &Group,

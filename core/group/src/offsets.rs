@@ -26,7 +26,7 @@ use crate::operation::Operation;
 use crate::pending::PendingOffsets;
 use crate::record::{Key, OFFSET, newest_version};
 
-/// As a request's retention time or an offset's expiry time: the broker's retention applies.
+/// The retention time of a request, or expiry time of an offset, that means "use the broker's retention".
 pub(crate) const BROKER_RETENTION: i64 = -1;
 
 /// The only value version that has an expiry time.
@@ -165,7 +165,7 @@ impl Offsets {
     }
 
     /// Applies a marker: a commit moves the producer's pending offsets into the table, and an abort drops
-    /// them. `record` is the marker's offset, unless it is being replayed.
+    /// them. `record` is the marker's offset in the log, or `None` during a replay.
     pub(crate) fn end_transaction(&mut self, marker: Marker, record: Option<Offset>) {
         for ((group, topic, partition), value) in self.pending.end(marker.producer, marker.commit) {
             let previous = self.set(&group, &topic, partition, Some(value));

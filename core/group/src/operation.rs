@@ -32,7 +32,8 @@ pub(crate) type Reply = Result<Outcome<Response>, ErrorCode>;
 
 /// What a handler needs, besides the group itself, to handle one request or timer.
 pub(crate) struct Operation<'a, 'b> {
-    /// The shard's context. It has the time and the metadata, and collects records, responses and events.
+    /// The context of this `__consumer_offsets` partition's coordinator, the *shard*. It has the time and the
+    /// metadata, and collects records, responses and events.
     pub(crate) cx: &'a mut GroupContext<'b>,
     pub(crate) group_id: &'a Arc<str>,
     pub(crate) config: &'a GroupConfig,
@@ -69,7 +70,7 @@ impl Operation<'_, '_> {
         self.wake = Some(self.wake.map_or(deadline, |wake| wake.min(deadline)));
     }
 
-    /// A timeout or interval of this group: its own, or else the broker's.
+    /// Returns a timeout or interval from the group's config, or else the broker's default.
     pub(crate) fn setting(&self, key: &GroupKey) -> Duration {
         self.config.duration(key, self.group_id, self.cx.image)
     }
@@ -86,7 +87,7 @@ impl Operation<'_, '_> {
     /// Writes a record, or a tombstone for `Ok(None)`.
     ///
     /// If the key or the value could not be encoded, the state in memory is ahead of the log. The shard then
-    /// drops it and loads again, so callers need not undo anything.
+    /// drops that state and reloads the log, so callers need not undo anything.
     pub(crate) fn write_encoded(&mut self, key: Key<'_>, value: Result<Option<Bytes>, WireError>) {
         match (key.encode(self.group_id), value) {
             (Ok(key), Ok(value)) => self.cx.write(key, value),

@@ -1,4 +1,4 @@
-//! Member sessions and identities, which the kinds of group share.
+//! Member sessions and identities, common to classic, consumer and share groups.
 //!
 //! A member is removed when its session expires, and each heartbeat starts a new one. A *static* member
 //! (KIP-345) also has an instance id, which stays the same when it restarts and gets a new member id. The
@@ -14,7 +14,7 @@ use minikafka_wire::leave_group::LeavingMember;
 use crate::operation::Operation;
 
 /// The time for which a member stays in its group without a heartbeat. A session is not stored: a new
-/// coordinator starts a full one for each member.
+/// coordinator gives each member the full timeout again.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Session {
     /// When the session was started, which is usually the last heartbeat.
@@ -49,7 +49,7 @@ pub(crate) fn holder<M: Instance>(members: &BTreeMap<String, M>, instance: Optio
     members.iter().find(|(_, member)| member.instance_id() == Some(instance)).map(|(id, _)| id.clone())
 }
 
-/// Looks up the sender of a request. It is fenced if another member has taken over its instance id.
+/// Looks up the sender of a request. Returns FENCED_INSTANCE_ID if another member now has its instance id.
 pub(crate) fn identify<'a, M: Instance>(
     members: &'a mut BTreeMap<String, M>,
     id: &str,

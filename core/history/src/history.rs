@@ -103,7 +103,7 @@ impl History {
 
     /// Adds a replica's log, after writes have stopped and the replica has caught up.
     ///
-    /// Add the leader first: it decides what is lost, and the other replicas are compared with it.
+    /// Add the leader first: its log decides what is lost, and the other replicas are compared with it.
     pub fn final_log(
         &mut self,
         replica: BrokerId,
@@ -120,7 +120,7 @@ impl History {
             end = offset.saturating_add(1);
 
             // Replicas apply retention independently, so this one may still have records that all replicas
-            // before it have deleted. Those are added to the final log, and the others are compared with it.
+            // before it have deleted. Add such records to the final log, and compare the rest with it.
             let is_first_copy = self.final_start.is_none_or(|lowest| offset < lowest);
             let is_same_record = |entry: Entry| entry.has(IN_FINAL_LOG) && entry.id() == id;
             if is_first_copy {
@@ -242,6 +242,7 @@ impl History {
             if gone.is_some() || !self.was_sent(id) || self.not_idempotent.contains(&id.producer) {
                 continue;
             }
+
             let word = seen.entry((id.producer, id.sequence / 64)).or_default();
             let bit = 1 << (id.sequence % 64);
             let highest = highest.entry(id.producer).or_default();

@@ -66,7 +66,7 @@ const PAGE: i64 = 512;
 /// The records that were observed in one partition, by offset.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Observations {
-    /// The best proven record of each offset. The key is the offset divided by [`PAGE`].
+    /// The record with the strongest proof at each offset. The key is the offset divided by [`PAGE`].
     pages: BTreeMap<i64, Vec<Entry>>,
     /// Records that were observed at an offset where the log holds another record.
     replaced: BTreeMap<(i64, RecordId), u8>,
@@ -111,7 +111,7 @@ impl Observations {
         }
     }
 
-    /// The best proven record of each offset, in offset order.
+    /// Returns the record with the strongest proof at each offset, in offset order.
     pub(crate) fn current(&self) -> impl Iterator<Item = (i64, Entry)> {
         self.pages
             .iter()

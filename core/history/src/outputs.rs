@@ -33,8 +33,8 @@ pub(crate) struct Copies {
     keys: BTreeSet<u32>,
 }
 
-/// The checksums that tell the outputs of one record apart. The key has its own, which stays the same from
-/// run to run even if the value contains a timestamp.
+/// The checksums that tell the outputs of one record apart. The key has a separate checksum, which stays the
+/// same from run to run even if the value contains a timestamp.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Checksums {
     pub key: u32,
@@ -75,9 +75,9 @@ impl Outputs {
         expected.destinations.iter().filter(is_short).map(|(name, _)| name.as_str())
     }
 
-    /// Whether these outputs show that the input record was not lost. That is so if all of `expected` is
-    /// there. It is also so if the application has diverted the record: it has produced more dead letters
-    /// than expected, or has written to a destination that `expected` lacks, such as an error topic.
+    /// Whether these outputs show that the input record was not lost. True if all of `expected` is there.
+    /// Also true if the application has diverted the record: it has produced more dead letters than expected,
+    /// or has written to a destination that `expected` lacks, such as an error topic.
     pub fn fulfil(&self, expected: &Outputs) -> bool {
         let is_diverted = self.dead_letters > expected.dead_letters
             || self.destinations.keys().any(|it| !expected.destinations.contains_key(it));

@@ -51,7 +51,7 @@ pub struct Comparison<'a> {
     pub keys_stay_together: bool,
 }
 
-/// The same outputs for every record, for [`PipelineHistory::check`].
+/// The input of [`PipelineHistory::check`], which expects the same outputs of every record.
 #[derive(Debug, Clone)]
 pub struct Expectation<'a> {
     /// The records that must be in the output. Others may be.
@@ -201,10 +201,11 @@ impl PipelineHistory {
     /// counts as delivered if each expected destination has at least one copy of it.
     pub fn check(&self, expected: &Expectation<'_>) -> PipelineReport {
         let Expectation { records, committed, copies, destinations, keys_stay_together } = expected.clone();
-        // Without expected outputs, `compare` lists every committed record as `unknown`. Those among them
-        // that were not delivered are lost.
+        // Without expected outputs, `compare` lists every committed record as `unknown`. An unknown record
+        // that was not delivered is lost.
         let mut report = self.compare(&Comparison { records, committed, keys_stay_together }, |_| None);
         report.lost = report.unknown.drain(..).filter(|it| !self.is_delivered(*it, destinations)).collect();
+
         let duplicated = (0..).zip(&self.inputs).filter(|(_, it)| !it.aborted && it.outputs.total() > copies);
         PipelineReport { duplicated: duplicated.map(|(number, _)| number).collect(), ..report }
     }
@@ -222,6 +223,7 @@ impl PipelineHistory {
             reordered: self.reordered(scope).into_iter().collect(),
             ..PipelineReport::default()
         };
+
         for (number, outputs) in self.acknowledged_in(scope.records.clone()) {
             let expected = expected(number);
             // A single output is never a duplicate, even if none was expected.
@@ -280,6 +282,7 @@ fn out_of_order(numbers: &[u32]) -> BTreeSet<u32> {
             None => tails.push(index),
         }
     }
+
     let ascending = std::iter::successors(tails.last().copied(), |index| previous[*index]);
     let in_order: BTreeSet<u32> = ascending.map(|index| numbers[index]).collect();
     numbers.iter().copied().filter(|number| !in_order.contains(number)).collect()

@@ -90,8 +90,8 @@ impl Reference {
         self.records.values().map(Outputs::total).collect::<BTreeSet<_>>().len() > 1
     }
 
-    /// Whether some record has several outputs that can only be counted, because their contents differ between
-    /// runs. The outputs `a, a` then pass for `a, b`, although `b` is lost.
+    /// Whether some record has several outputs that can only be counted, because their contents differ
+    /// between runs. The outputs `a, a` then pass for `a, b`, although `b` is lost.
     pub fn compares_only_counts(&self) -> bool {
         self.contents_vary && self.records.values().any(Outputs::has_alike_copies)
     }
@@ -112,7 +112,8 @@ mod tests {
     use crate::outputs::Checksums;
     use crate::pipeline::Comparison;
 
-    /// Each word is a record, and each of its letters the key of one output. The case is the value.
+    /// Builds a run from `text`. Each word is an input record, and each letter one of its outputs. `a` and
+    /// `A` have the same key but different values, and `-` stands for no output.
     fn run(text: &str) -> PipelineHistory {
         let mut history = PipelineHistory::default();
         for word in text.split(' ') {

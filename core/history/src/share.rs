@@ -19,7 +19,7 @@ struct RecordHistory {
     highest_count: i16,
     /// Whether a member has tried to accept or reject the record.
     is_settling: bool,
-    /// The leader epoch and the time in which an acceptance or rejection was first confirmed.
+    /// The leader epoch and the time of the first confirmed acceptance or rejection.
     settled: Option<(LeaderEpoch, Mono)>,
     /// For each delivery, the leader epoch and the period in which its lock was certainly valid.
     locks: Vec<(LeaderEpoch, Range<Mono>)>,
@@ -51,7 +51,7 @@ impl ShareHistory {
         }
     }
 
-    /// Records the time in which the lock of one delivery was certainly valid.
+    /// Records the period in which the lock of one delivery was certainly valid.
     pub fn locked(&mut self, at: Position, leader: LeaderEpoch, period: Range<Mono>) {
         let locks = &mut self.records.entry(at).or_default().locks;
         let overlaps = |other: &Range<Mono>| period.start.max(other.start) < period.end.min(other.end);

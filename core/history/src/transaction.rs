@@ -371,6 +371,7 @@ impl TransactionHistory {
             let text = "was visible before it was aborted";
             return transaction.visible.then(|| (TransactionAnomaly::AbortedRead, text.to_owned()));
         }
+
         // A transaction commits its own number as its producer's group offset. A lower final offset, or none,
         // shows that this commit is missing. A higher one proves nothing, because a later transaction has
         // overwritten it.

@@ -49,10 +49,11 @@ pub struct Action {
     pub action: ActionKind,
     /// The node to act on. Only `heal` may omit it, and then applies to all nodes.
     pub node: Option<i32>,
-    /// The node at the other end of the link. The default is the controllers for `cut`, and all other brokers for
-    /// `slow_link`.
+    /// The node at the other end of the link. The default is the controllers for `cut`, and all other brokers
+    /// for `slow_link`.
     pub peer: Option<i32>,
-    /// For `cut`: the one controller at the other end. As a `peer`, a combined node stands for its broker.
+    /// For `cut`: the single controller at the other end. `peer` cannot name the controller of a combined
+    /// node, because it stands for that node's broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub controller: Option<i32>,
     /// The added time per append for `slow_disk`, and in each direction for `slow_link`.
@@ -94,7 +95,7 @@ impl Action {
         for_ms: None,
     };
 
-    /// For a cut, turns a `peer` that is only a controller into the `controller`.
+    /// If this is a cut whose `peer` is a controller-only node, moves that id to the `controller` field.
     pub fn resolved(self, view: &View) -> Action {
         if self.action != ActionKind::Cut {
             return self;
@@ -128,6 +129,7 @@ impl Action {
             ActionKind::Cut => (&["heartbeats", "isr", "metadata"], 0),
             _ => (&[], 0),
         };
+
         let peer = || match (self.peer, self.controller) {
             (Some(id), _) => id.to_string(),
             (None, Some(id)) => format!("{}{id}", Fault::CONTROLLER_PREFIX),
@@ -152,6 +154,7 @@ impl Action {
     pub fn validate(&self, view: &View) -> Result<(), ActionError> {
         use ActionKind::{Heal, Kill, Restart, Resume, Start, Stop};
         self.validate_fields()?;
+
         let is_fault = !self.faults().is_empty();
         for id in self.node.into_iter().chain(self.peer) {
             let unknown = || ActionError::UnknownNode(id, view.nodes.keys().copied().collect());
@@ -162,6 +165,7 @@ impl Action {
         if let Some(id) = self.controller.filter(|id| !view.voters().any(|voter| voter == *id)) {
             return Err(ActionError::NotAController(id, view.voters().collect()));
         }
+
         let Some(id) = self.node else { return Ok(()) };
         let problem = match (self.action, view.nodes[&id].state) {
             (Heal | Restart, _) | (Start, State::Exited | State::Stopping) => return Ok(()),

@@ -13,7 +13,7 @@ const BURST_MS: u64 = 20;
 /// How the traffic on a replication link compares with the link's rate limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum LinkLoad {
-    /// The link has no limit, or plenty of room.
+    /// The link has no limit, or plenty of spare capacity.
     Light,
     /// The lab's producer alone writes at least twice what the link carries. In each second, the follower
     /// falls at least `lag_per_s_ms` further behind.
@@ -53,7 +53,7 @@ fn keeps_its_pace(producer: &ProducerConfig) -> bool {
     producer.acks == Acks::Leader || waiting_writes < ProducerConfig::MAX_IN_FLIGHT as u64
 }
 
-/// The least time for which a write of the lab's producer waits for a follower behind this link.
+/// Returns the minimum time that a write of the lab's producer waits for a follower behind this link.
 pub(crate) fn least_write_ms(link: Link) -> u64 {
     let transmission_ms = link.bytes_per_s.map_or(0, |rate| 1000 * ProducerConfig::BATCH_BYTES / rate);
     link.round_trip_ms + transmission_ms.saturating_sub(BURST_MS)

@@ -26,13 +26,13 @@ use crate::prediction::{Condition, Prediction, Status};
 use crate::view::{Node, PartitionRow, State, Timers, View, Window};
 use crate::write::{Acks, ProducerConfig, Write};
 
-/// Allows for committing a change and for observing it.
+/// The time allowed for committing a change and observing it.
 const OBSERVATION_MS: u64 = 1000;
-/// Allows for a heartbeat or a fetch that was already late at the time of the action.
+/// The margin for a heartbeat or a fetch that was already late at the time of the action.
 const JITTER_MS: u64 = 500;
-/// Allows for starting a process and recovering small logs.
+/// The time allowed for starting a process and recovering small logs.
 const STARTUP_MS: u64 = 2000;
-/// Allows for a fetcher's backoff and for copying a small backlog.
+/// The time allowed for a fetcher's backoff and for copying a small backlog.
 const CATCH_UP_MS: u64 = 3000;
 /// The longest time for which a leader keeps a straggler out of the ISR.
 const LONGEST_HOLD_MS: u64 = 30_000;
@@ -77,7 +77,7 @@ pub fn predict(
         status: Status::Pending,
         after_ms: None,
     });
-    // Drop each prediction whose window lasts longer than the fault, which may end before it has that effect.
+    // Drop each prediction whose window outlasts the fault, because the fault may end before it takes effect.
     predictions.filter(|it| it.window_ms[1] <= action.duration_ms()).collect()
 }
 
@@ -116,7 +116,7 @@ fn disk_delay(node: &Node) -> u64 {
     node.fault("disk").map_or(0, |fault| fault.delay_ms)
 }
 
-/// The state of one prediction. All times are milliseconds after the action.
+/// The working state of one `predict` call. All times are milliseconds after the action.
 struct Model<'a> {
     view: &'a View,
     action: &'a Action,
@@ -182,6 +182,7 @@ impl Model<'_> {
         let shutdown_ms = if stops { self.shutdown_ms() } else { 0 };
         let delay = startup_ms + shutdown_ms;
         let latest = delay + self.timers.election_ms;
+
         if responding < quorum.needed {
             self.effects.extend(quorum.active.map(|_| (Condition::NoQuorum, [0, latest])));
             return None;
@@ -232,13 +233,14 @@ impl Model<'_> {
         }
     }
 
-    /// Predicts the partition's leader, its ISR and the outcome of writes. Returns `None` where it stops
-    /// early, because the rest cannot be predicted.
+    /// Predicts the partition's leader, its ISR and the outcome of writes. Returns `None` if it stops early
+    /// because the rest cannot be predicted.
     fn predict_partition(&mut self, row: &PartitionRow, has_quorum: bool) -> Option<()> {
         let before = &row.state;
         if !before.replicas.iter().all(|id| self.after.contains_key(id)) {
             return None;
         }
+
         let mut next = before.clone();
         next.isr.retain(|id| !self.fenced_during.contains_key(id));
         for &broker in before.isr.iter().filter(|id| !self.unfenced_by.contains_key(id)) {
@@ -302,6 +304,7 @@ impl Model<'_> {
             }
             return None;
         }
+
         if let Some(window) = next.leader.and_then(|old| self.fenced_during.get(&old)) {
             let latest = self.fenced_during.values().map(|window| window[1]).max()?;
             self.effects.push((Condition::Leader { leader }, [window[0], latest]));
@@ -337,6 +340,7 @@ impl Model<'_> {
             let delay = self.fetch_delay(broker, leader);
             let load = self.load(broker, leader);
             let may_straggle = row.state.removes_stragglers && self.is_slowed(broker, leader);
+            // The delay is large enough that a member may drop out of the ISR, or a non-member never join.
             let is_close_to_limit = 3 * delay > lag_ms || (!in_isr && delay > interval / 2);
             let is_stalled = !can_fetch_from(node, &self.after[&leader]) || disk_delay(node) > 2 * lag_ms;
 
@@ -454,6 +458,7 @@ impl Model<'_> {
             return None;
         }
         let latest = producer.timeout_ms + 2 * producer.interval_ms();
+
         let removal = self.effects.iter().find(|(it, _)| *it == Condition::LeavesIsr { broker: id });
         // A write times out only if the stalled follower stays in the ISR for the write's entire timeout.
         let stays_in_isr = removal.is_some_and(|(_, [earliest, _])| *earliest > latest);

@@ -224,9 +224,8 @@ impl ActionRecord {
 
 /// Marks the pending predictions that are decided at `now`.
 ///
-/// A condition on writes counts only the writes that were sent after the predictions before it in the list
-/// had come true. For example, "writes succeed" after "broker 3 leaves the ISR" ignores writes from before
-/// that removal.
+/// A condition on writes counts only writes that were sent after all earlier predictions in the list came
+/// true. For example, "writes succeed" after "broker 3 leaves the ISR" ignores writes before that removal.
 pub fn check(record: &mut ActionRecord, view: &View, writes: &[Write], now: u64) {
     let elapsed = now.saturating_sub(record.time_ms);
     let mut last_change_ms = 0;

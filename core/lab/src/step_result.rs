@@ -33,7 +33,7 @@ pub struct ReplicaLog {
     pub high_watermark: i64,
     /// Each leader epoch with its start offset.
     pub epochs: Vec<(i32, i64)>,
-    /// For how long the leader still holds it out of the ISR as a straggler.
+    /// How much longer the leader keeps this replica out of the ISR for having delayed writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_for_ms: Option<u64>,
 }

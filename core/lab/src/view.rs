@@ -1,4 +1,4 @@
-//! The state of the cluster as the UI shows it. These types are the rows of the event stream.
+//! The state of the cluster as the UI shows it. The web UI receives these types as rows of an event stream.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct View {
     pub partitions: BTreeMap<String, PartitionRow>,
     /// The details of the watched partitions, which are the few that the nodes are asked to report in full.
     pub details: BTreeMap<String, Detail>,
-    /// The version of the reports, and the responding nodes. The rows of unwatched partitions depend on
+    /// `Observed::version`, and the ids of the responding nodes. The rows of unwatched partitions depend on
     /// nothing else, so they can be reused while this stays the same.
     pub basis: (u64, Vec<i32>),
 }
@@ -182,10 +182,10 @@ pub struct Node {
     pub seen_at_ms: Option<u64>,
     /// Why the node is silent or not ready.
     pub reason: Option<String>,
-    /// Why its broker cannot append, if it lacks disk space or file descriptors.
+    /// Why the node's broker cannot append, if it lacks disk space or file descriptors.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shortage: Option<String>,
-    /// Whether it is down and no longer belongs to the cluster, as after `cluster remove`. Health does not count it.
+    /// Whether the node is down and has left the cluster, as after `cluster remove`. `Health` ignores it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub removed: bool,
     pub fenced: bool,
@@ -274,7 +274,7 @@ impl Fault {
     /// The prefix of a `peer` that names a single controller, as in `controller-101`.
     pub const CONTROLLER_PREFIX: &str = "controller-";
 
-    /// The fault that a node has listed at the time `at_ms`.
+    /// Converts a fault from a node's report, which arrived at `at_ms`.
     pub fn reported(fault: &minikafka_watch::Fault, at_ms: u64) -> Fault {
         Fault {
             kind: fault.kind.clone(),
@@ -285,7 +285,7 @@ impl Fault {
         }
     }
 
-    /// Whether it delays or limits replication, and does not block it.
+    /// Whether the fault delays or limits replication instead of blocking it.
     pub fn slows_link(&self) -> bool {
         self.kind == "replication" && (self.delay_ms > 0 || self.bytes_per_s.is_some())
     }
@@ -305,7 +305,7 @@ pub struct PartitionRow {
     /// The members of the ISR that do not respond, or that the leader is waiting for.
     pub waiting_for: Vec<i32>,
     pub status: Severity,
-    /// Whether the log grew between the leader's last two reports.
+    /// Whether the log grew between the last two reports in which the leader listed all its partitions.
     #[serde(skip)]
     pub growing: bool,
 }
@@ -338,11 +338,12 @@ pub struct Replica {
     pub log_start: Option<i64>,
     pub log_end: Option<i64>,
     pub high_watermark: Option<i64>,
+    /// Each leader epoch with its start offset.
     pub epochs: Vec<(i32, i64)>,
     /// The log end offset that the leader knows, which trails by one fetch.
     pub leader_sees: Option<i64>,
     pub leaves_isr: Option<Countdown>,
-    /// If the leader holds it out of the ISR as a straggler: when it may return.
+    /// When the replica may rejoin the ISR, if the leader keeps it out for having delayed writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held_until_ms: Option<u64>,
     pub cause: Option<LagCause>,
@@ -367,8 +368,7 @@ pub enum LagCause {
     LinkCut,
     LinkSlow,
     DiskSlow,
-    /// The leader has removed it for delaying writes, and only the waiting period after that keeps it out of
-    /// the ISR.
+    /// The replica was removed for delaying writes. Only the waiting period now keeps it out of the ISR.
     Held,
     CatchingUp,
 }

@@ -47,7 +47,7 @@ impl Default for ProducerConfig {
 impl ProducerConfig {
     /// The producer skips writes while this many are waiting.
     pub const MAX_IN_FLIGHT: usize = 64;
-    /// The least size of a write's batch, with its trace header.
+    /// The minimum size of a write's batch, with its trace header.
     pub const BATCH_BYTES: u64 = 140;
     pub const BULK_PARTITIONS: i32 = 8;
     pub const BULK_PER_SECOND: u64 = 4;

@@ -22,7 +22,7 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    /// Sums up the work that became due at these times.
+    /// Counts the work that became due at these times, and finds the age of the oldest.
     pub(crate) fn since(due_times: impl Iterator<Item = Mono>, now: Mono) -> Waiting {
         let mut waiting = Waiting::default();
         for due in due_times {

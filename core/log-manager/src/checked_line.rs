@@ -1,7 +1,7 @@
 //! The format of the small files that Kafka does not have, such as the metadata checkpoint.
 //!
 //! Each has three lines: the version `0`, the content, and the CRC-32 of both. These files decide whether
-//! records are kept, so a damaged one must not pass for another value.
+//! records are kept, so a damaged file must never be read as a different valid value.
 
 use std::path::Path;
 

@@ -41,13 +41,14 @@ pub struct LogManagerConfig {
     pub index_eviction_interval: Duration,
     /// File descriptors that opening logs must leave free for connections and checkpoints.
     pub spare_descriptors: usize,
-    /// The least disk space that is held back for checkpoints and deletion; 0 for none.
+    /// The minimum disk space that is held back for checkpoints and deletion; 0 for none.
     pub reserve_bytes: u64,
     /// A bug for the simulator to find. Ignored without the `seeded-bugs` feature.
     pub seeded: Option<SeededBug>,
 }
 
-/// A rule that is broken on purpose, to show that the tests notice.
+/// A rule that is broken on purpose, to show that the tests notice. To find the rule and its terms, search
+/// for the variant's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum SeededBug {
     /// Retention runs with default settings before the first metadata arrives.
@@ -62,7 +63,7 @@ pub enum SeededBug {
     CompactionAboveHighWatermark,
     /// Segments below the log start are deleted only while a controller confirms the metadata.
     DeletionNeedsLease,
-    /// A replica under repair takes its place in the ISR as proof that its copy is complete.
+    /// A replica under repair treats its ISR membership as proof that its copy is complete.
     SetAsideLogForgotten,
     /// A damaged replica resigns although no replica with every committed record is available.
     ResignsWithoutSuccessor,

@@ -46,7 +46,7 @@ pub enum LogEvent {
         bytes_after: u64,
         took_ms: u64,
     },
-    /// A compaction round failed, and the previous one of this log had not.
+    /// A compaction round failed. Only the first of a log's consecutive failures is reported.
     CompactionFailed { topic: String, partition: i32, reason: String },
     /// An operation lacked disk space, quota or file descriptors, and will be retried.
     StorageUnavailable { reason: String },
@@ -55,11 +55,11 @@ pub enum LogEvent {
     /// The wall clock has jumped, as it does after a sleep. Data expires by the new time after
     /// `trusted_in_ms`.
     ClockJumped { by_ms: i64, trusted_in_ms: u64 },
-    /// A replica stays offline, because its directory would be that of another topic.
+    /// A replica stays offline, because the disk ignores letter case and another topic has its directory.
     DirectoryNameTaken { topic: String, partition: i32, reason: String },
     /// Damage was found in a replica's log.
     ReplicaDamaged { topic: String, partition: i32, reason: String },
-    /// No other replica can lead, so the damaged one stays.
+    /// The repair cannot start, because no other replica can lead. The damaged replica keeps its files.
     RepairBlocked { topic: String, partition: i32, reason: String },
     /// The damaged files were set aside.
     RepairStarted { topic: String, partition: i32, leader: Option<BrokerId>, path: String },

@@ -35,11 +35,11 @@ pub(crate) struct Place {
 /// All garbage that is not gone yet. Each entry is waiting, running or failed.
 #[derive(Debug, Default)]
 pub(crate) struct GarbageQueue {
-    /// What has not been started, in the order in which it is due.
+    /// The entries whose removal has not started, ordered by due time.
     waiting: BTreeMap<Place, Garbage>,
-    /// What is being removed.
+    /// The entries that are being removed.
     running: BTreeSet<Place>,
-    /// What could not be removed, until its retry.
+    /// The entries whose removal has failed, and that wait for a retry.
     failed: BTreeMap<Place, Garbage>,
     /// The `number` of the next entry.
     next_number: u64,

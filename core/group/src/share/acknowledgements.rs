@@ -58,7 +58,7 @@ impl Acknowledgements {
     /// Validates the batches of one partition. `is_renew` is the request's flag that allows renewals.
     ///
     /// # Errors
-    /// INVALID_REQUEST if they are malformed.
+    /// Returns INVALID_REQUEST if the batches are malformed.
     pub fn new(batches: &[AcknowledgementBatch], is_renew: bool) -> Result<Acknowledgements, ErrorCode> {
         let mut runs = Vec::new();
         let mut next = Offset::ZERO;

@@ -64,7 +64,7 @@ pub(super) struct Offer {
     pub(super) records: i64,
     /// The delivery count that these records would get.
     pub(super) delivery_count: i16,
-    /// The most records that one fetch may take, if these are suspected of crashing their consumers.
+    /// The most records that one fetch may take, if these records are suspects. Otherwise `None`.
     pub(super) reduced_size: Option<i64>,
 }
 

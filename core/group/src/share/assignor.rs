@@ -8,9 +8,9 @@ use minikafka_model::Uuid;
 
 use crate::consumer::partitions::Partitions;
 
-/// Assigns partitions to the members, each of which is given as its topics with their partition counts.
-/// Returns the assignments in the same order. Every subscriber of a topic gets at least one of its
-/// partitions, and all partitions of a topic get the same number of members.
+/// Assigns partitions to members. `members` has the id and partition count of each member's topics. Returns
+/// the assignments in the same order. Every subscriber of a topic gets at least one of its partitions, and
+/// all partitions of a topic get the same number of members.
 ///
 /// With three members and two partitions, each partition needs two members. The list 0, 0, 1, 1 is dealt out
 /// in turn, which gives {0, 1}, {0} and {1}.

@@ -166,7 +166,7 @@ impl ShareGroup {
         self.members.values().flat_map(|member| &member.metadata.subscribed_topic_names).collect()
     }
 
-    /// Lets a member join, stay or leave. An old epoch is no error: the member just gets the present
+    /// Handles ShareGroupHeartbeat. An old member epoch is not an error: the member gets the current
     /// assignment.
     pub(crate) fn heartbeat(
         &mut self,
@@ -262,7 +262,7 @@ impl ShareGroup {
         op.record_rebalance(self.epoch, cause, Some(id), None);
     }
 
-    /// Removes the members whose session has expired. `op.expired` sets the group's timer for the others.
+    /// Removes the members whose session has expired. `op.expired` sets the timer for the live sessions.
     pub(crate) fn tick(&mut self, op: &mut Operation) {
         let expired = self.members.iter().filter(|(_, member)| op.expired(member.session.expires));
         let expired: Vec<String> = expired.map(|(id, _)| id.clone()).collect();

@@ -78,8 +78,8 @@ impl<W> ShareLeader<W> {
         }
     }
 
-    /// Applies acknowledgements, and completes `request` when they are stored. `leader_epoch` is the
-    /// replica's, or the error of a replica that does not lead.
+    /// Applies acknowledgements, and completes `request` when they are stored. If the local replica is not
+    /// the leader, pass its error as `leader_epoch`.
     pub fn acknowledge_records(
         &mut self,
         now: Mono,
@@ -119,7 +119,7 @@ impl<W> ShareLeader<W> {
     /// no longer fetches the partition.
     ///
     /// # Errors
-    /// The partition has a later leader.
+    /// Returns NOT_LEADER_OR_FOLLOWER if the partition has a later leader.
     pub fn read_position(
         &mut self,
         now: Mono,
@@ -235,7 +235,7 @@ impl<W> ShareLeader<W> {
         self.wake = self.wake.map(|wake| wake.max(now.after(MIN_TICK)));
     }
 
-    /// When to call [`ShareLeader::tick`].
+    /// Returns when to call [`ShareLeader::tick`] next.
     pub fn next_wake(&self) -> Option<Mono> {
         self.wake
     }
@@ -256,8 +256,8 @@ impl<W> ShareLeader<W> {
         self.groups.get_mut(&key.group)?.sessions.get_mut(&key.member)
     }
 
-    /// The sender's group, if its session still has this connection and this partition. A fetch that has
-    /// waited must not lock records for a session that has ended or moved.
+    /// Returns the sender's group, if its session is still on this connection and includes this partition. A
+    /// fetch that has waited must not lock records for a session that has ended or moved.
     fn group_if_fetching(&mut self, key: &SessionKey, at: TopicPartition) -> Option<&mut Group<W>> {
         let session = self.session(key)?;
         let is_fetching = session.connection == key.connection && session.partitions.contains(&at);

@@ -1,6 +1,6 @@
 //! The delivery state that the coordinator stores for each partition of a share group: the start offset, and
-//! which records above it are done or have been delivered before. The partition's leader loads and writes
-//! this state, and administrators can list, reset and delete it.
+//! which records above it were delivered before or are *settled* (never to be delivered again). The
+//! partition's leader loads and writes this state, and administrators can list, reset and delete it.
 //!
 //! A leader always sends the entire state. Three numbers keep an old write from replacing a newer one: the
 //! state epoch changes when the state is created or reset, the leader epoch when another leader loads it, and
@@ -28,11 +28,11 @@ use crate::consumer::partitions::Partition;
 use crate::message::Response;
 use crate::operation::{Operation, Reply};
 
-/// The error for a state that the offsets topic cannot hold. Repeating the write is futile.
+/// The error for a state that the offsets topic cannot hold. Retrying the write cannot succeed.
 ///
-/// A state has at most 400 kB, so this takes a small `internal.segment.bytes`, or a coordinator of release
-/// 0.2.0 with a small `max.message.bytes`. Acknowledgements then fail at once, and the leader logs a warning.
-/// Deliveries go on, and the state is stored when it has shrunk.
+/// A state has at most 400 kB, so this error occurs only with a small `internal.segment.bytes`, or a
+/// coordinator of release 0.2.0 with a small `max.message.bytes`. Acknowledgements then fail at once, and the
+/// leader logs a warning. Deliveries go on, and the state is stored when it has shrunk.
 pub const STATE_TOO_LARGE: ErrorCode = ErrorCode::UnknownServerError;
 
 /// What a partition leader requests from the coordinator.
@@ -42,7 +42,7 @@ pub enum StateRequest {
     Load {
         /// The epoch of the sender.
         leader_epoch: LeaderEpoch,
-        /// The start offset if there is no state yet. It is negative while the sender cannot tell.
+        /// The start offset to use if there is no state yet. Negative if the sender has not resolved it.
         initial_offset: Offset,
     },
     /// Replaces the state.
@@ -110,8 +110,8 @@ impl ShareGroup {
             None => new_state(op, initial_offset),
         };
 
-        // Write the state even if it is unchanged. The response waits for that record to commit, which a
-        // deposed coordinator cannot achieve, so a leader never gets stale state.
+        // Write the state even if it is unchanged. The response waits for that record to commit. A deposed
+        // coordinator cannot commit it, so a leader never gets stale state.
         let state = SharePartitionState { leader_epoch: leader_epoch.0, ..state };
         self.store(op, key, state.clone())?;
         Ok(Outcome::AfterCommit(Response::ShareState(Some(state))))
@@ -185,7 +185,7 @@ impl ShareGroup {
         has_changed
     }
 
-    /// Stores a state without deliveries. Its new state epoch fences the writes for any earlier one.
+    /// Stores a state without deliveries. Its new state epoch fences writes based on an earlier state.
     fn start_at(&mut self, op: &mut Operation, key: Partition, offset: Offset) {
         let state = new_state(op, offset);
         self.states.entry(key).or_default().replace(op, key, state);

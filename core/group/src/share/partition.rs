@@ -1,16 +1,17 @@
 //! One share group's state on the leader of one partition, and its exchange with the coordinator.
 //!
-//! The *window* has the state of each record in flight: available, locked by a member, or done. The leader
-//! keeps it in memory, and the group's coordinator stores it. The window's *sequence* rises with every change
-//! that must be stored. A *call* to the coordinator either loads the window, or writes all of it. `leader.rs`
-//! runs [`SharePartition::drive`] after each change, which starts the next call.
+//! The *window* has the state of each record in flight: available, locked by a member, or *settled* (never to
+//! be delivered again). The leader keeps it in memory, and the group's coordinator stores it. The window's
+//! *sequence* rises with every change that must be stored. A *call* to the coordinator either loads the
+//! window, or writes all of it. `leader.rs` runs [`SharePartition::drive`] after each change, which starts
+//! the next call.
 //!
 //! An acknowledgement changes the window at once, and is confirmed when the coordinator has committed that
 //! window or a later one. One call is in flight at a time, so the changes of many members share a write.
 //!
 //! A failed write is repeated and never rolled back, because it may have committed. The exception is a window
 //! that the coordinator refuses as too large. Its acknowledgements fail, and it is not sent again until it
-//! has changed. Deliveries go on meanwhile, so the window shrinks as its records are done.
+//! has changed. Deliveries go on meanwhile, so the window shrinks as its records are settled.
 //!
 //! ```text
 //! Member a acknowledges   sequence 5   The write of 5 starts.
@@ -56,7 +57,7 @@ pub struct StateCall {
     pub keeps_failing: bool,
 }
 
-/// Something for the runtime to send. `W` identifies a waiting request.
+/// A message for the runtime to send. `W` identifies a waiting request.
 #[derive(Debug)]
 pub enum ShareOutput<W> {
     /// Calls the coordinator.
@@ -65,7 +66,7 @@ pub enum ShareOutput<W> {
     Complete(W, ErrorCode),
 }
 
-/// What the partitions of a broker share.
+/// The state that all `SharePartition`s of a broker have in common.
 #[derive(Debug)]
 pub(super) struct Shared<W> {
     pub(super) outputs: Vec<ShareOutput<W>>,
@@ -167,8 +168,8 @@ impl<W> SharePartition<W> {
         if self.is_validated { self.window.as_ref()?.position(&self.settings) } else { None }
     }
 
-    /// Adopts the settings, and checks the epoch since which the replica has led. If that has risen, the
-    /// state is loaded again, because another broker may have led in between.
+    /// Adopts the settings, and checks that this broker still leads. If `leader_epoch` has risen, the state
+    /// is loaded again, because another broker may have led in between.
     pub(super) fn lead(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -214,7 +215,7 @@ impl<W> SharePartition<W> {
         }
     }
 
-    /// Locks available records of `batches`, which were read at `from`. It gets none while a load is due.
+    /// Locks available records of `batches`, which were read at `from`. Locks none while a load is due.
     pub(super) fn acquire(
         &mut self,
         now: Mono,
@@ -284,8 +285,8 @@ impl<W> SharePartition<W> {
         }
     }
 
-    /// Handles the coordinator's response: the state for a load, and `None` for a write. It is ignored if the
-    /// call has been given up. `epochs` has the first offset of each leader epoch of the log.
+    /// Handles the coordinator's response: the state for a load, and `None` for a write. The response to an
+    /// abandoned call is ignored. `epochs` has the first offset of each leader epoch of the log.
     pub(super) fn complete(
         &mut self,
         now: Mono,

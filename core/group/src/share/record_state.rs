@@ -83,7 +83,7 @@ impl RecordState {
         }
     }
 
-    /// The delivery count to store. After a failover, an unfinished delivery does not count.
+    /// Returns the delivery count to store. It excludes a delivery in progress, which a failover forgets.
     pub(super) fn stored_count(&self) -> i16 {
         match self {
             RecordState::Available(deliveries) => deliveries.count,
@@ -99,7 +99,8 @@ impl Deliveries {
         Deliveries { count: self.count.saturating_add(1), ..self }
     }
 
-    /// The most records that the next delivery may have, or `None` if the record is not under suspicion.
+    /// The most records that the next delivery may have, or `None` if the record has not failed often enough
+    /// to be suspected of crashing its consumers.
     ///
     /// From half of the limit on, each delivery has half as many records, and the last has one. With a limit
     /// of 5 and 100 records at first, the deliveries have 100, 100, 100, 50 and 1 records. Without this rule:

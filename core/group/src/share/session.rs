@@ -55,7 +55,7 @@ pub struct SessionPartition<'a> {
 /// One member's share session. `W` identifies a waiting request.
 #[derive(Debug)]
 pub(super) struct Session<W> {
-    /// The connection of the last request. The session ends with it.
+    /// The connection of the last request. The session ends when that connection closes.
     pub(super) connection: u64,
     /// The epoch that the next request must have, unless it opens or closes the session.
     pub(super) next_epoch: i32,

@@ -1,7 +1,7 @@
 //! Opens, changes and closes the share sessions of a broker.
 //!
 //! Each ShareFetch and ShareAcknowledge request begins with [`ShareLeader::enter`]. A session has no timeout.
-//! It ends with its last request or its connection, and other members can then acquire its records without
+//! It ends when the member closes it or disconnects, and other members can then acquire its records without
 //! waiting for the locks to expire.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ impl<W> ShareLeader<W> {
     /// its locks. After [`CLOSE_SESSION`], apply the acknowledgements and call [`ShareLeader::close`].
     ///
     /// # Errors
-    /// The session is missing, has another epoch or would exceed the limit.
+    /// Returns an error if the session is missing, expects another epoch or would exceed `max_sessions`.
     pub fn enter(&mut self, now: Mono, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
         if epoch == OPEN_SESSION && self.session(key).is_none() {
             self.create_session(key)?;
@@ -57,8 +57,8 @@ impl<W> ShareLeader<W> {
     /// exist or be led here, because the client's metadata may be newer.
     ///
     /// # Errors
-    /// The session is missing, or the broker's sessions would have too many partitions. In the latter case
-    /// this session is closed.
+    /// Returns an error if the session is missing, or if the broker's sessions would have too many
+    /// partitions. In the latter case this session is closed.
     pub fn change_session(
         &mut self,
         now: Mono,

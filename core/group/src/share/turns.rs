@@ -16,8 +16,8 @@ use super::leader::ShareLeader;
 use super::session::{SessionKey, SessionPartition};
 
 impl<W> ShareLeader<W> {
-    /// Completes `request` when the fetch should read again. Call it before reading, so that no change is
-    /// missed in between. Returns false if the session has ended or moved to another connection.
+    /// Parks `request` until the fetch should read again. Call it before reading, so that no change is missed
+    /// in between. Returns false if the session has ended or moved to another connection.
     pub fn park(&mut self, key: &SessionKey, request: W) -> bool {
         let Some(session) = self.session(key).filter(|session| session.connection == key.connection) else {
             return false;

@@ -11,7 +11,7 @@
 //!
 //! `record_state` decides what becomes of a record, and `acquisition` how many a fetch takes. This file
 //! applies both to the offsets, and notes which changes must be stored. `partition.rs` owns the window, and
-//! stores it.
+//! stores it. W3 in a panic message names an invariant in `docs/internals/invariants.md`.
 
 use std::ops::Range;
 
@@ -62,7 +62,7 @@ impl Window {
                 if range.settled {
                     span.state = RecordState::Settled;
                 } else if let RecordState::Available(deliveries) = &mut span.state {
-                    // The size of the first delivery is not stored, so that of the range stands in for it.
+                    // The size of the first delivery is not stored, so use the size of the range instead.
                     *deliveries = Deliveries { count: range.delivery_count, first_size: end.since(first) };
                 }
             }
@@ -200,8 +200,8 @@ impl Window {
         offers
     }
 
-    /// Remembers in how large a range each record was first delivered. If it keeps failing, its later
-    /// deliveries get a fraction of that size.
+    /// Records the size of the range in which each record was first delivered. If a record keeps failing, its
+    /// later deliveries get a fraction of that size.
     ///
     /// A range may continue over several batches, so its size is known only at the end of the fetch.
     fn note_first_deliveries(&mut self, acquired: &Acquisition) {

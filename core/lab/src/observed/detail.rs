@@ -167,7 +167,7 @@ fn verdict(nodes: &Nodes, query: &PartitionQuery, key: &str, now: u64) -> Option
         let address_faults = condition.map(|it| it.address_faults.clone()).unwrap_or_default();
         Some(NodeCondition { diagnostics: watched.get(key)?.clone(), address_faults })
     })?;
-    // Leave out `facts`. It has the age of each report, which would make the detail differ at every update,
-    // and which the rows of the nodes show already.
+    // Leave out `facts`. It has the age of each report, so it would change the detail at every update. The
+    // nodes' rows already show that age.
     Some(Explanation { facts: Vec::new(), ..diagnose(query, &reports) })
 }

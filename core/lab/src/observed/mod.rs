@@ -39,6 +39,7 @@ impl Observed {
                 return;
             }
         };
+
         let of_broker = report.roles.broker.as_mut().and_then(|it| it.metadata.take());
         let of_controller = report.roles.controller.as_mut().and_then(|it| it.metadata.take());
         for metadata in of_broker.into_iter().chain(of_controller) {
@@ -47,6 +48,7 @@ impl Observed {
                 self.version += 1;
             }
         }
+
         let has_overview = report.roles.broker.as_ref().is_some_and(|it| it.led.is_some());
         if has_overview {
             self.version += 1;
@@ -81,6 +83,7 @@ impl Observed {
         } else {
             view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
         }
+
         view.details = watched.iter().filter_map(|it| detail::of(&self.nodes, &view, it, now)).collect();
         view.health = health::of(self, &view, now);
         view
@@ -220,6 +223,7 @@ impl Observed {
         let is_late =
             |id: &i32| !view.responds(*id) || overview.is_some_and(|it| it.waiting_for.contains(id));
         let waiting_for: Vec<i32> = state.isr.iter().copied().filter(is_late).collect();
+
         let status = match state.leader {
             None => Severity::NoLeader,
             Some(leader) if !view.responds(leader) => Severity::LeaderSilent,
@@ -228,6 +232,7 @@ impl Observed {
             _ if state.isr.len() < state.replicas.len() => Severity::UnderReplicated,
             _ => Severity::Healthy,
         };
+
         // Prefer the offsets from the details of a watched partition, which arrive more often than overviews.
         let watched = leader.and_then(|node| detail::replica_diagnostics(node, &key));
         let watched = watched.and_then(|it| Some((it.log_end?.0, it.high_watermark?.0)));

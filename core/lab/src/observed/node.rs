@@ -18,7 +18,7 @@ const MAX_GROWTH_GAP_MS: u64 = MAX_REPORT_AGE_MS;
 
 /// The time span over which the append rate of a partition is averaged.
 const RATE_WINDOW_MS: u64 = 4000;
-/// If two overviews are at least this far apart, the append rates start again from nothing.
+/// If two overviews are at least this far apart, the append rates are reset.
 const RATE_RESET_GAP_MS: u64 = 30_000;
 /// A partition's rate is forgotten once it has decayed below this.
 const MIN_RECORDS_PER_S: f64 = 0.01;
@@ -68,7 +68,7 @@ pub struct ObservedNode {
     pub records_per_s: BTreeMap<String, f64>,
     /// The time span that `records_per_s` covers.
     averaged_ms: u64,
-    /// The groups that it coordinates, as of its last overview.
+    /// The groups that the broker coordinates, as of its last overview.
     pub groups: Vec<GroupSummary>,
     /// The partitions that are being written to: their log end advanced between the last two overviews. Empty
     /// if those were `MAX_GROWTH_GAP_MS` or more apart.
@@ -90,7 +90,7 @@ impl ObservedNode {
         self.report.roles.controller.as_ref()
     }
 
-    /// Why its broker cannot append, if it lacks disk space or file descriptors.
+    /// Why the node's broker cannot append, if it lacks disk space or file descriptors.
     pub(super) fn shortage(&self) -> Option<&str> {
         self.broker()?.condition.as_ref()?.diagnostics.broker.as_ref()?.shortage.as_deref()
     }
@@ -142,6 +142,7 @@ impl ObservedNode {
             self.fetcher_totals = broker.fetchers.clone();
             self.overview_at = now;
         }
+
         self.role = match (&report.roles.broker, &report.roles.controller) {
             (Some(_), Some(_)) => Role::Combined,
             (None, Some(_)) => Role::Controller,

@@ -57,7 +57,7 @@ pub enum Operation {
     AwaitPredictions,
     /// Requests an unclean election for the scenario's partition.
     ElectUnclean,
-    /// Reads the log back, and checks whether acknowledged records are missing.
+    /// Reads the log back. Expects acknowledged records to be missing (`true`) or all present (`false`).
     ExpectLoss(bool),
     /// Times writes to many partitions before and after this broker's fetcher threads are quadrupled.
     CompareFetchers(i32),
@@ -65,7 +65,7 @@ pub enum Operation {
     PrepareOverload(i32),
     /// Makes the producer [write in bulk](crate::ProducerConfig::is_bulk).
     StartOverload,
-    /// Changes the number of the overloaded broker's threads.
+    /// Sets the number of fetcher threads on the overloaded broker.
     SetFetchers(u32),
     /// Restores the producer and the threads.
     EndOverload,
