@@ -104,7 +104,7 @@ impl DiskHistory {
         }
     }
 
-    /// Whether no operation has been slow for a minute.
+    /// Whether the last minute has passed without a slow operation.
     pub fn is_reliable(&self, now: Mono) -> bool {
         seeded_bug!(self.bug, SlowOperationsForgotten => return true);
         self.last_slow.is_none_or(|slow| now.since(slow) >= UNRELIABLE_PERIOD)
@@ -132,12 +132,12 @@ pub fn find_hangs(
     let timed_out = operations.iter().enumerate().filter(|(_, operation)| operation.has_timed_out(timeout));
     let (probes, hung): (Vec<_>, Vec<_>) =
         timed_out.partition(|(_, operation)| operation.purpose == IoPurpose::Probe);
-    // A probe alone is no hang, because nothing waits for it.
+    // A probe alone does not count as a hang, because nothing waits for it.
     let Some(&(oldest, _)) = hung.first() else { return FoundHangs::default() };
     let is_whole_disk = !probes.is_empty();
 
     let mut replicas: BTreeMap<_, _> = affected(is_whole_disk).into_iter().map(|at| (at, oldest)).collect();
-    // From the newest, so that a replica ends up with the oldest operation on its own files.
+    // Iterate from the newest, so that a replica ends up with the oldest operation on its own files.
     for (index, operation) in hung.into_iter().rev() {
         if operation.purpose != IoPurpose::Scan
             && let Some(at) = operation.partition

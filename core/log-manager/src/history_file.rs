@@ -2,8 +2,8 @@
 //! by then. The broker registers with it, so that restored controllers notice their loss and reuse none of
 //! them.
 //!
-//! It has a file of its own, because the operator deletes the metadata checkpoint to accept a loss, which is
-//! just when the history is needed.
+//! The history is not part of the metadata checkpoint, because the operator deletes that file to accept a
+//! loss, which is exactly when the history is needed.
 
 use std::path::{Path, PathBuf};
 
@@ -86,7 +86,7 @@ fn decode(line: &str) -> Option<BrokerHistory> {
         _ => return None,
     };
 
-    // Releases before 0.4.0 store no founding.
+    // Releases before 0.4.0 store no founding, which tells apart two clusters with the same cluster id.
     if let Some(id) = fields.next() {
         used.founding = Some(Founding::new(id.parse().ok()?, WallMs(fields.next()?.parse().ok()?)));
     }

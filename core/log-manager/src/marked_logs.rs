@@ -40,7 +40,7 @@ pub(crate) struct MarkedLogs {
 }
 
 impl MarkedLogs {
-    /// Reads the file `name` of the log directory `dir`. Without it there are no marks.
+    /// Reads the file `name` of the log directory `dir`. A missing file means no marks.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<MarkedLogs, LogError> {
         let path = dir.join(name);
         let stored = if disk.exists(&path).map_err(io_error(DiskOp::List, dir))? {
@@ -79,7 +79,7 @@ impl MarkedLogs {
         }
     }
 
-    /// Whether the file cannot be read, so that any log may be marked.
+    /// Whether the file is damaged, so that it is unknown which logs were marked.
     pub(crate) fn is_damaged(&self) -> bool {
         self.stored.is_none()
     }
@@ -102,7 +102,7 @@ impl MarkedLogs {
         self.stored.as_ref().is_none_or(|stored| stored.is_superset(&self.partitions))
     }
 
-    /// Writes the file if the list has changed, or removes it with the last entry.
+    /// Writes the file if the list has changed, or removes the file if the list is empty.
     pub(crate) fn save(&mut self, disk: &dyn Disk) -> Result<(), LogError> {
         let mut listed = self.partitions.clone();
         if listed.is_empty() {

@@ -70,7 +70,8 @@ impl std::ops::Deref for RegisteredImage {
     }
 }
 
-/// How long one confirmation holds. The active controller sends one every 500 ms.
+/// How long the metadata counts as current after a *confirmation*: a message from the active controller, sent
+/// every 500 ms, which shows that the broker has applied all committed metadata.
 const LEASE: Duration = Duration::from_secs(2);
 /// How long confirmations must have been arriving before the metadata counts as current. When a paused broker
 /// resumes, it first reads old confirmations from its socket buffer, while newer metadata is still queued
@@ -123,7 +124,7 @@ impl Unelectable {
         if electable || may_still_join || state.leader.is_none() { None } else { Some(Self(())) }
     }
 
-    /// A proof without grounds, for a seeded bug.
+    /// Returns an unchecked proof, for a seeded bug.
     pub(crate) fn forged() -> Option<Self> {
         cfg!(feature = "seeded-bugs").then_some(Self(()))
     }

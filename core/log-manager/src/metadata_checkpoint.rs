@@ -91,8 +91,9 @@ pub(crate) fn fingerprint(image: &Image) -> u32 {
 }
 
 impl MetadataCheckpoint {
-    /// Reads both files. If the checkpoint is missing or damaged, the broker epoch of the last clean shutdown
-    /// stands in: it is the offset of a registration, and so a lower bound.
+    /// Reads both files. If the checkpoint is missing or damaged, `previous`, the broker epoch of the last
+    /// clean shutdown, is used instead. It is the offset of a registration, and so a lower bound of the
+    /// applied offset.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, previous: Option<BrokerEpoch>) -> Result<Self, LogError> {
         let path = dir.join(METADATA_CHECKPOINT);
         let line = checked_line::read(disk, &path)?;
@@ -135,7 +136,7 @@ impl MetadataCheckpoint {
 
     /// The *founding* that the applied metadata came from. It tells apart two clusters that were created with
     /// the same cluster id. Returns `None` if the operator has deleted the checkpoint. The broker may then
-    /// register with any founding, and the controllers of another one report the loss.
+    /// register with any founding, and controllers of a different founding report the loss.
     pub(crate) fn founding(&self) -> Option<Founding> {
         if self.is_deleted { None } else { self.history.get()?.used.founding }
     }
@@ -229,7 +230,7 @@ impl MetadataCheckpoint {
     }
 }
 
-/// Makes up the history of a directory that has no history file, as release 0.2.0 leaves it. The epochs and
+/// Builds a history for a directory without a history file, such as one from release 0.2.0. The epochs and
 /// ids are unknown, and are covered by the margins that the controllers add after a loss.
 fn used_ids_from_offset(offset: MetadataOffset) -> UsedIds {
     UsedIds {

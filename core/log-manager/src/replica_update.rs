@@ -9,7 +9,8 @@ use minikafka_model::Now;
 use minikafka_replication::{Brokers, Effect, PartitionMetadata, Replica, ReplicaConfig};
 use minikafka_storage::{Log, LogConfig};
 
-/// One change. Each is a complete state, so a later one makes an earlier one of its kind unnecessary.
+/// One change to a replica. Each variant carries the complete new state, so it supersedes earlier updates of
+/// the same variant.
 #[derive(Debug)]
 pub enum ReplicaUpdate {
     /// The partition's leader, ISR and assignment.
@@ -37,7 +38,7 @@ impl ReplicaUpdate {
     }
 }
 
-/// Ends the replica and fails whatever waits on it. Returns its log if that may be written.
+/// Shuts the replica down and fails the requests that wait on it. Returns its log if the log is writable.
 pub(crate) fn take_log(replica: &mut Replica, out: &mut Vec<Effect>) -> Option<Log> {
     let writable = replica.writable_log().is_some();
     out.push(Effect::AskChanged);

@@ -3,8 +3,8 @@
 //! The runtime owns each replica and its lock. An input to a replica returns *effects*, such as a response to
 //! send or a file to sync, which are performed after that lock is released.
 //!
-//! A replica is *stalled* while a slow disk operation holds it up. Work for all partitions checks that first,
-//! so that one bad file does not delay the rest.
+//! A replica is *stalled* while a slow disk operation holds it up. Work that visits all partitions checks for
+//! a stall first, so that one bad file does not delay the rest.
 
 use std::sync::Arc;
 
@@ -67,8 +67,7 @@ pub trait Runtime {
         false
     }
 
-    /// Whether the replica's lock can be taken without waiting for the disk. A background sync does not hold
-    /// it.
+    /// Whether the replica's lock can be taken without waiting for the disk. A background sync holds no lock.
     fn can_lock(&self, handle: &Self::Handle) -> bool {
         !self.is_stalled(handle)
     }
@@ -115,7 +114,7 @@ pub trait Runtime {
     /// Reports that the disk has failed. Every replica must go offline and the broker must exit.
     fn directory_failed(&self, reason: &str);
 
-    /// Maps `items` in order, on up to `threads` threads.
+    /// Runs `work` on each item, on up to `threads` threads. Returns the results in the order of `items`.
     fn parallel<T: Sync, U: Send>(
         &self,
         items: &[T],

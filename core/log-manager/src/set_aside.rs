@@ -36,7 +36,7 @@ pub(crate) struct RepairCheckpoint {
     /// The epoch of the leader that the replica began to copy from. `None` if that leader's election may have
     /// been unclean.
     pub(crate) source_epoch: Option<LeaderEpoch>,
-    /// Whether `min.insync.replicas` kept the others from committing without this replica.
+    /// Whether `min.insync.replicas` kept the other replicas from committing without this one.
     pub(crate) needed_to_commit: bool,
 }
 
@@ -210,7 +210,7 @@ impl SetAside {
         self.checkpoint.map_or(Offset::ZERO, |checkpoint| checkpoint.high_watermark)
     }
 
-    /// Where its committed records end. Without a checkpoint all of them may be committed.
+    /// Returns the end of the log's committed records. Without a checkpoint, all records may be committed.
     pub(crate) fn committed_end(&self) -> Offset {
         self.checkpoint.map_or(self.lineage.end, |checkpoint| checkpoint.high_watermark.min(self.lineage.end))
     }
@@ -224,7 +224,7 @@ impl SetAside {
         if self.checkpoint.is_some() { Some((epoch, end)) } else { None }
     }
 
-    /// Whether it can be restored and is more complete than `copy`.
+    /// Whether this log can be restored and is more complete than `copy`.
     pub(crate) fn is_ahead_of(&self, copy: &Lineage, records: Records) -> bool {
         let end = match records {
             Records::Committed => self.committed_end(),

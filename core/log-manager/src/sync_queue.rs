@@ -98,11 +98,11 @@ struct LogSyncs<H> {
 /// Where a log stands in the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum QueueState {
-    /// It has nothing to do but postponed tasks.
+    /// The log has no work, apart from postponed tasks.
     Idle,
-    /// It is in [`SyncQueue::order`].
+    /// The log waits in [`SyncQueue::order`].
     InLine,
-    /// It has its turn, for work that was queued at this time.
+    /// The log has its turn. `since` is when its oldest unfinished work was queued.
     Running { since: Mono },
 }
 
@@ -185,7 +185,7 @@ impl<H> SyncQueue<H> {
         *first = since.min(*first);
     }
 
-    /// Like [`SyncQueue::push`]. It replaces an earlier snapshot, and takes over its deletion.
+    /// Like [`SyncQueue::push`], for a snapshot. It replaces an earlier one, and takes over its deletion.
     pub(crate) fn push_snapshot(&mut self, at: TopicPartition, mut snapshot: AwaitedSnapshot<H>) -> bool {
         let log = self.logs.entry(at).or_default();
         if let Some(earlier) = &log.snapshot {

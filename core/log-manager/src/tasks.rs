@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use minikafka_model::TopicPartition;
 
-/// Work on one replica. It is planned when it runs, so duplicates can be dropped.
+/// Work on one replica. A task reads the replica's state only when it runs, so duplicates can be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Task {
     /// Starts a repair if the replica is damaged or offline.

@@ -24,7 +24,7 @@ pub struct TopicSettings {
     pub rules: CheckRules,
     /// Settings of the replicas.
     pub replica: ReplicaConfig,
-    /// `segment.jitter.ms`, of which each log draws its own part.
+    /// `segment.jitter.ms`: the most that is randomly subtracted from each log's `segment.ms`.
     segment_jitter_ms: i64,
     /// `flush.ms`: how long a record may wait for a sync.
     pub flush_after: Duration,
@@ -100,7 +100,7 @@ impl TopicSettings {
 
 /// Reads the effective values of one topic's keys.
 ///
-/// They were validated when they were set. If one cannot be parsed all the same, its fallback is chosen to
+/// The values were validated when they were set. If a value still cannot be parsed, its fallback is chosen to
 /// keep and accept as many records as possible.
 struct TopicValues<'a> {
     config: &'a LogManagerConfig,

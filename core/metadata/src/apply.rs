@@ -18,7 +18,8 @@ impl Image {
     /// Applies all records of one log entry and returns the changes.
     ///
     /// # Errors
-    /// The entry is inconsistent with this image. The image is then unusable and the process must stop.
+    /// Returns an error if the entry is inconsistent with this image. The image is then unusable, and the
+    /// process must stop.
     pub fn apply(&mut self, at: Position, records: &[Record]) -> Result<Delta, ApplyError> {
         if let Some(applied) = self.position {
             if at.offset <= applied.offset {
@@ -43,7 +44,7 @@ impl Image {
     /// the finished entry then goes through [`Image::apply`].
     ///
     /// # Errors
-    /// The record is inconsistent with this image.
+    /// Returns an error if the record is inconsistent with this image.
     pub fn draft(&mut self, at: Position, record: &Record) -> Result<(), ApplyError> {
         self.apply_one(at.offset, record, &mut Delta::default())
     }

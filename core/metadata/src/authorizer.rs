@@ -90,7 +90,7 @@ impl Acls {
     /// Decides whether a client may perform an operation on a resource.
     ///
     /// # Errors
-    /// The client is not a super user, and an ACL denies the operation or none allows it.
+    /// Returns the denial if an ACL denies the operation or none allows it. A super user is never denied.
     pub fn authorize(
         &self,
         requester: &Requester,
@@ -116,7 +116,7 @@ impl Acls {
             }
         }
 
-        // Any ACL on the resource ends `allow.everyone.if.no.acl.found`, even one for another principal.
+        // Any ACL on the resource disables `allow.everyone.if.no.acl.found`, even one for another principal.
         let allowed_by_default = requester.allow_if_no_acl && !has_acls;
         if allowed || allowed_by_default { Ok(()) } else { Err(Denial::NotAllowed) }
     }

@@ -36,7 +36,7 @@ pub struct BrokerRegistration {
     pub incarnation: IncarnationId,
     /// Where clients and peers reach the broker.
     pub listeners: Vec<Listener>,
-    /// Its rack (`broker.rack`), if it has one.
+    /// `broker.rack`, if it is set.
     pub rack: Option<String>,
     /// The log directories that are online.
     pub log_dirs: Vec<DirectoryId>,

@@ -24,10 +24,10 @@ const TYPICAL_RECORD_BYTES: usize = 64;
 /// The longest payload that a request can add. Earlier releases wrote longer ones, so readers accept any.
 pub const MAX_RECORD_BYTES: usize = 16 << 20;
 
-/// Bytes that are not a list of records this program understands.
+/// Why metadata records cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// A record type of a newer program, or one of Kafka's that is not kept here.
+    /// The record type is from a newer release, or is a Kafka type that minikafka does not use.
     #[error(
         "metadata record {name} (type {number}) at byte {position} is not known to this version of \
          minikafka; it was written by a newer one"
@@ -124,7 +124,7 @@ fn payload(record: &Record) -> Vec<u8> {
 /// Reads what [`encode_records`] wrote.
 ///
 /// # Errors
-/// An unknown type or version, or bytes that were cut or damaged. Nothing is skipped.
+/// Returns an error for an unknown type or version, or for truncated or damaged bytes. No record is skipped.
 pub fn decode_records(bytes: &Bytes) -> Result<Vec<Record>, CodecError> {
     decode_each(bytes).collect()
 }

@@ -18,8 +18,7 @@ impl Image {
         self.brokers().keys().filter(|id| !self.is_cordoned(**id)).count()
     }
 
-    /// Sentences to append to the refusal of a topic, which name the cordoned brokers. Empty if there are
-    /// none.
+    /// Returns text that names the cordoned brokers, to append to a topic's refusal. Empty if there are none.
     pub fn describe_cordons(&self) -> String {
         let cordoned = self.brokers().keys().filter(|id| self.is_cordoned(**id));
         let ids: Vec<String> = cordoned.map(ToString::to_string).collect();

@@ -65,7 +65,7 @@ pub enum Violation {
     },
 }
 
-/// Why an entry does not apply.
+/// Why a log entry cannot be applied to an image.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// The entry's offset is not above that of the last applied entry.
@@ -95,7 +95,7 @@ pub enum ApplyError {
         record: &'static str,
         broker: BrokerId,
     },
-    /// A record names another epoch than the registration has, or a new registration does not raise it.
+    /// A record's broker epoch differs from the registered one, or a new registration does not raise it.
     #[error(
         "metadata entry {offset}: {record} for broker {broker} has epoch {epoch}, the registration has \
          {known}"

@@ -243,7 +243,7 @@ impl Image {
     /// `apply` checks only what an entry changes.
     ///
     /// # Errors
-    /// The first partition that breaks a rule.
+    /// Returns the first partition that breaks a rule, with that rule.
     pub fn check(&self) -> Result<(), (TopicPartition, Violation)> {
         for (at, state) in self.partitions() {
             state.check().map_err(|violation| (at, violation))?;

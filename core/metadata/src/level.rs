@@ -1,6 +1,6 @@
 //! The levels of `minikafka.version`, the feature that holds back new kinds of data during an upgrade.
 //!
-//! Nodes always read every kind that they know, and write one only once its level is finalized. To add a
+//! Nodes always read every kind that they know, but write a kind only once its level is finalized. To add a
 //! level, give it a constant and an accessor here, and raise [`MAX_LEVEL`].
 
 use crate::image::Image;
@@ -15,7 +15,8 @@ const EPOCH_SKIPS_LEVEL: u16 = 1;
 pub const DYNAMIC_VOTERS_LEVEL: u16 = 1;
 /// Kafka's feature for a quorum whose voters can change (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
-/// From this level on, the metadata has the id of its founding and the former directories of brokers.
+/// From this level on, the metadata has the brokers' former log directories, and the *founding* id, which
+/// tells apart two clusters that were created with the same cluster id.
 pub const IDENTITY_LEVEL: u16 = 2;
 /// From this level on, a leaderless partition keeps its entire ELR when its minimum ISR is lowered to 1. That
 /// is unsafe with a controller of an earlier release: after electing one member, which then commits alone, it
@@ -58,7 +59,7 @@ impl Image {
     /// Checks that a node which supports the levels up to `max_level` may join the cluster.
     ///
     /// # Errors
-    /// A higher level is finalized.
+    /// Returns an error if the cluster has finalized a higher level.
     pub fn check_node_level(&self, max_level: u16) -> Result<(), NodeTooOld> {
         let finalized = self.level();
         if max_level < finalized { Err(NodeTooOld { max_level, finalized }) } else { Ok(()) }

@@ -4,9 +4,9 @@
 //! at one [`Position`]. An [`Image`] is the state after some entry, and a [`Delta`] is what changed between
 //! two images. From a delta, [`local_plan`] computes which replicas a broker must lead, follow or delete.
 //!
-//! Controllers and brokers both build their state with [`Image::apply`], so equal logs give equal images. It
-//! checks the invariants of the metadata. An [`ApplyError`] means that the log or the program is broken, and
-//! the process has to stop.
+//! Controllers and brokers both build their state with [`Image::apply`], so equal logs give equal images.
+//! `apply` checks the invariants of the metadata. An [`ApplyError`] means that the log or the program is
+//! broken, and the process has to stop.
 //!
 //! Records refer to topics by id. Names appear only in [`Record::Topic`] and in client requests.
 //!

@@ -98,7 +98,7 @@ impl PartitionState {
     /// Checks the invariants of a single partition (docs/internals/invariants.md, M2).
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first rule that is broken.
     pub fn check(&self) -> Result<(), Violation> {
         let replicas = distinct(&self.replicas).ok_or(Violation::ReplicaTwice)?;
         if replicas.is_empty() {
@@ -149,8 +149,8 @@ pub struct PartitionChange {
     pub at: TopicPartition,
     /// The partition epoch after the change: one more than before, unless epochs are skipped.
     pub partition_epoch: PartitionEpoch,
-    /// The leader epoch after the change: as before, or one more where `leader` is present or replicas are
-    /// taken away.
+    /// The leader epoch after the change: unchanged, or one higher if `leader` is present or replicas are
+    /// removed. It rises further if epochs are skipped.
     pub leader_epoch: LeaderEpoch,
     /// The leader after the change, which may be the same broker. `Some(None)` means that there is no leader.
     pub leader: Option<Option<BrokerId>>,
@@ -173,7 +173,7 @@ pub struct PartitionChange {
 }
 
 impl PartitionChange {
-    /// Returns the fields in which `after` differs. `leader` is also set if only the leader epoch has changed.
+    /// Returns the change from `before` to `after`. `leader` is set even if only the leader epoch changed.
     pub fn between(at: TopicPartition, before: &PartitionState, after: &PartitionState) -> PartitionChange {
         fn changed<T: PartialEq + Clone>(before: &T, after: &T) -> Option<T> {
             (before != after).then(|| after.clone())
@@ -205,7 +205,7 @@ impl PartitionChange {
     /// Applies the change to `before`, and returns the new state.
     ///
     /// # Errors
-    /// An epoch that does not follow from the state before, or a state that breaks a rule.
+    /// Returns an error if an epoch does not follow from `before`, or if the new state breaks a rule.
     pub fn onto(&self, before: &PartitionState) -> Result<PartitionState, Violation> {
         let skips_epochs = self.skips_epochs(before);
         let partition_epoch_follows = skips_epochs || self.partition_epoch == before.partition_epoch.next();

@@ -29,8 +29,8 @@ pub struct LocalPlan {
     pub delete: BTreeMap<TopicPartition, Arc<str>>,
     /// Partitions that changed and are led by this broker.
     pub lead: BTreeMap<TopicPartition, LocalReplica>,
-    /// Partitions that changed and of which this broker holds a replica without leading. Where there is no
-    /// leader the log stays as it is and nothing is fetched.
+    /// Partitions that changed and that this broker follows. If a partition has no leader, its log stays as
+    /// it is and nothing is fetched.
     pub follow: BTreeMap<TopicPartition, LocalReplica>,
 }
 

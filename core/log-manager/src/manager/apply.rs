@@ -27,7 +27,7 @@ impl<H: Clone> LogManager<H> {
     /// call ignores it, and opens and recovers the logs with their topics' settings.
     ///
     /// # Errors
-    /// The first image lacks history that an earlier process had applied. The broker must exit.
+    /// Returns an error if the first image lacks metadata that an earlier run applied. The broker must exit.
     pub fn apply(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -86,8 +86,8 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Records on disk that this metadata was applied, before any log depends on it. If the controllers are
-    /// later restored from an older copy, the next start can then tell. A change that only alters an ISR, for
-    /// example, is left to the periodic checkpoint.
+    /// later restored from an older copy, the next start detects the loss. A change that only alters an ISR,
+    /// for example, is left to the periodic checkpoint.
     fn checkpoint_before_use(
         &self,
         rt: &impl Runtime,
@@ -126,7 +126,7 @@ impl<H: Clone> LogManager<H> {
             return;
         }
 
-        // First, so that the cleaner does not go on with settings that it has checked before this change.
+        // Raise the version first, so that the cleaner does not go on with settings that it checked earlier.
         self.settings_version.fetch_add(1, Ordering::AcqRel);
 
         let defaults_changed = changed.contains(&ConfigResource::ClusterDefault)

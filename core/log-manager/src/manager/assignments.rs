@@ -1,5 +1,5 @@
-//! Tells a restart during a reassignment from a replica that was moved away and back while its broker was
-//! down.
+//! Distinguishes two cases at start-up: the broker restarted during a reassignment, or the replica was moved
+//! away and back while the broker was down.
 //!
 //! In both cases the broker starts with a log on disk, for a replica that the metadata lists as being added.
 //! After a plain restart it can continue to copy into that log. After a move away and back, the log may have
@@ -52,8 +52,8 @@ impl AssignedSince {
             return;
         }
 
-        // A snapshot skips changes, and a removal may be among them. There was none if no change was skipped,
-        // or the leader epoch is the same.
+        // A snapshot skips changes, and a removal may be among them. A removal is ruled out if no change was
+        // skipped, or if the leader epoch is the same.
         let hides_no_removal = |before: &PartitionState| {
             before.partition_epoch.next() == after.partition_epoch
                 || before.leader_epoch == after.leader_epoch

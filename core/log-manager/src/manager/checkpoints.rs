@@ -84,7 +84,7 @@ impl<H: Clone> LogManager<H> {
     /// log to be complete. `epoch` is this process's broker epoch, if it has registered.
     ///
     /// # Errors
-    /// A log or a checkpoint could not be written. The next start recovers as after a crash.
+    /// Returns an error if a log or checkpoint cannot be written. The next start recovers as after a crash.
     pub fn close(&self, rt: &impl Runtime<Handle = H>, epoch: Option<BrokerEpoch>) -> Result<bool, LogError> {
         self.stop_cleaner();
         let state = std::mem::replace(&mut *lock(&self.state), State::Closed);

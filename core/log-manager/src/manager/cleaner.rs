@@ -10,7 +10,7 @@
 //! A round changes a log only while the metadata is current, the topic still has the settings that the round
 //! started with, and the replica is not known to be damaged.
 //!
-//! Only compaction can free the space of an internal topic. So on a full disk those logs are urgent: they are
+//! Only compaction can free the space of an internal topic. So on a full disk its logs are *urgent*: they are
 //! rolled and compacted at once, and their copies may use the *reserve*, disk space that the broker holds
 //! back.
 
@@ -62,7 +62,7 @@ impl<H: Clone> LogManager<H> {
         *lock(&self.cleaner_stats)
     }
 
-    /// Takes one step of log compaction. Returns the time until the next, or `None` if it is disabled.
+    /// Takes one compaction step. Returns the time until the next one, or `None` if the cleaner is disabled.
     pub fn clean(&self, rt: &impl Runtime<Handle = H>) -> Option<Duration> {
         if !self.cleaner_enabled() {
             return None;
@@ -240,7 +240,7 @@ impl<H: Clone> LogManager<H> {
 
         // A replica that is behind may have a transaction's records, but not yet its marker, and would never
         // get the marker if it were removed here. So markers are kept unless all replicas are in sync. Once
-        // they are, the next round removes the expired ones.
+        // all are in sync, the next round removes the expired ones.
         if !rt.update(&hosted.handle, |replica, _| replica.all_replicas_in_sync()) {
             candidate.keep_markers();
         }
@@ -378,7 +378,7 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Counts a failure, which delays the log's next attempt, and reports the first of a series. An
-    /// interruption is no failure.
+    /// interruption does not count as a failure.
     fn round_failed(
         &self,
         rt: &impl Runtime<Handle = H>,

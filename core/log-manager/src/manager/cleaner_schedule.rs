@@ -1,7 +1,7 @@
 //! When the log cleaner takes its next step, and on which log. `cleaner.rs` performs the steps.
 //!
 //! A *search* queues the logs that are due, and a *round* compacts one of them in many steps. The I/O
-//! throttle sets the pause after a step, and the backoff the pause after the last round. On a full disk the
+//! throttle sets the pause after a step. The backoff sets the pause after the last round. On a full disk the
 //! logs of internal topics are *urgent*, because only compaction can free their space.
 
 use std::collections::BTreeMap;

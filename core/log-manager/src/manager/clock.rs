@@ -12,14 +12,15 @@ use crate::event::LogEvent;
 use crate::runtime::Runtime;
 
 impl<H: Clone> LogManager<H> {
-    /// The time by which data expires: the earliest that it may be. A clock that is briefly far ahead must
-    /// not delete anything, because this replica's log start offset spreads to all others once it leads.
+    /// Returns the time to use for expiring data, which is the earliest time of `clock_range`. A clock that
+    /// is briefly far ahead must not delete anything, because this replica's log start offset spreads to all
+    /// others once it leads.
     pub(super) fn expiry_time(&self, rt: &impl Runtime) -> WallMs {
         let (earliest, _) = self.clock_range(rt);
         earliest
     }
 
-    /// Reads the clock, and returns the earliest and the latest time that it may be. Emits an event if the
+    /// Reads the clock, and returns the earliest and the latest possible current time. Emits an event if the
     /// clock has jumped.
     pub(super) fn clock_range(&self, rt: &impl Runtime) -> (WallMs, WallMs) {
         let (range, jump) = {
@@ -38,8 +39,8 @@ impl<H: Clone> LogManager<H> {
         range
     }
 
-    /// The pause of a job that expires data every `interval`. It is shorter if a jump becomes trusted
-    /// meanwhile.
+    /// Returns the pause of a job that expires data every `interval`. The pause is shorter if a clock jump
+    /// becomes trusted before the interval ends.
     pub(super) fn until_next_expiry(&self, rt: &impl Runtime, interval: Duration) -> Duration {
         let now = rt.now().mono;
         lock(&self.clock).as_ref().map_or(interval, |clock| clock.next_expiry(now, interval).since(now))

@@ -81,9 +81,9 @@ impl<H: Clone> LogManager<H> {
         self.discard(rt, Duration::ZERO, Garbage::Directory(path));
     }
 
-    /// Makes a replica the leader that was elected during its repair. `takeover` says whether it leads with
-    /// the copy, with the copy extended from an old log, or with the old log itself. Extending the copy can
-    /// take several calls, and only the last assigns the role.
+    /// Gives the leader role to a replica that was elected during its repair. `takeover` says whether it
+    /// leads with the copy, with the copy extended from an old log, or with the old log itself. Extending the
+    /// copy can take several calls, and only the last assigns the role.
     pub(super) fn take_over(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -172,8 +172,8 @@ impl<H: Clone> LogManager<H> {
         Ok(AppendOutcome::Partial)
     }
 
-    /// Puts a set-aside log back. The incomplete copy is kept as `*-stray`: it may hold a batch that is
-    /// damaged in that log.
+    /// Puts a set-aside log back. The incomplete copy is kept as `*-stray`: it may hold an intact version of
+    /// a batch that is damaged in the restored log.
     fn restore(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -247,8 +247,8 @@ impl<H: Clone> LogManager<H> {
 
     /// Ends a repair: deletes each old log that the copy replaces, and keeps the others as `*-stray`.
     ///
-    /// The copy must be synced first, or a power loss could take both. A follower waits for the background
-    /// sync, and a later step calls this again. A leader syncs at once.
+    /// The copy must be synced first, or a power loss could destroy its records after the old log is gone. A
+    /// follower waits for the background sync, and a later step calls this again. A leader syncs at once.
     pub(super) fn finish_copying(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -316,7 +316,7 @@ impl<H: Clone> LogManager<H> {
 }
 
 impl<H> Logs<H> {
-    /// The repair of a replica, which must be copying and have its new log open.
+    /// Returns the repair state of a replica, which must be copying and have its new log open.
     pub(super) fn copying_of(&mut self, hosted: &Hosted<H>) -> &mut Copying {
         let copying = self.copying.get_mut(&hosted.at).expect("the replica is copying");
         assert!(copying.unread.is_empty(), "{:?} is repaired before its old logs are read", hosted.at);

@@ -78,8 +78,8 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Renames the leaving directories that are no longer in use. Each kind goes in one batch, which shares
-    /// the sync of the log directory and the checkpoint writes.
+    /// Renames the leaving directories that are no longer in use. Deleted logs and strays are each renamed in
+    /// one batch, which shares the sync of the log directory and the checkpoint writes.
     pub(super) fn rename_leaving(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         self.rename_orphaned_copies(rt, logs);
 

@@ -45,8 +45,9 @@ impl<H: Clone> LogManager<H> {
         });
     }
 
-    /// Tells one unreadable batch from a lost tail. If the file ends before the batch, and the log's last
-    /// record cannot be read either, the active segment was emptied or cut under the running broker.
+    /// Decides whether the damage is a single unreadable batch or a lost tail. If the file ends before the
+    /// batch, and the log's last record cannot be read either, the active segment was emptied or cut under
+    /// the running broker.
     fn severity_of(&self, rt: &impl Runtime<Handle = H>, handle: &H, damage: &Damage) -> Severity {
         let size = self.store.disk.open(&damage.path, OpenMode::Read).and_then(|file| file.size());
         let is_file_cut = size.is_ok_and(|size| size <= damage.position);

@@ -24,8 +24,8 @@ use crate::store::ACCEPT_DATA_LOSS;
 
 impl<H: Clone> LogManager<H> {
     /// Whether the broker may ask to be unfenced. Unfencing makes the controller forget that the directory
-    /// was a former one. After that, only the broker's own list of superseded logs shows it, so that list
-    /// must be on disk first.
+    /// was a former one. After that, only the broker's own list of superseded logs records that fact, so that
+    /// list must be on disk first.
     pub fn may_unfence(&self) -> bool {
         seeded_bug!(self.config, UnfencedBeforeMarkIsSaved => return true);
         self.has_saved_marks.load(Ordering::Acquire)
@@ -71,7 +71,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Writes the marks of superseded and of new logs if they have changed, and updates [`LogManager::may_unfence`].
+    /// Writes the lists of superseded and new logs if they changed, and updates [`LogManager::may_unfence`].
     pub(super) fn save_marks(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
         seeded_bug!(self.config, SupersededLogsNotSaved => return self.has_saved_marks.store(true, Ordering::Release));
         seeded_bug!(self.config, NewLogsNotSaved => return self.has_saved_marks.store(true, Ordering::Release));
@@ -86,7 +86,7 @@ impl<H: Clone> LogManager<H> {
         self.has_saved_marks.store(are_durable, Ordering::Release);
     }
 
-    /// Why a superseded log takes no writes, and the ways out.
+    /// Returns the message that tells the operator why a superseded log takes no writes, and what to do.
     pub(super) fn superseded_reason(&self, topic: &str, at: TopicPartition) -> String {
         format!(
             "it is in a former directory of this broker and may lack committed records, so it takes no writes until \

@@ -214,14 +214,14 @@ impl<H: Clone> Hosted<H> {
         }
     }
 
-    /// Ends the replica and fails whatever waits on it. Returns its log if that may be written.
+    /// Shuts the replica down and fails the requests that wait on it. Returns its log if the log is writable.
     pub(super) fn take_log(&self, rt: &impl Runtime<Handle = H>) -> Option<Log> {
         rt.update(&self.handle, take_log)
     }
 }
 
-/// Whether `broker` will be elected whatever its log has lost: it is the last known leader, or the only
-/// member of the ISR.
+/// Whether `broker` will be elected even if its log has lost records: it is the last known leader, or the
+/// only member of the ISR.
 pub(super) fn leads_next(broker: BrokerId, state: &PartitionState) -> bool {
     state.last_known_elr == Some(broker) || state.isr == [broker]
 }

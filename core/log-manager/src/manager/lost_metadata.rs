@@ -28,15 +28,15 @@ use crate::set_aside::SetAside;
 pub(super) const UNVERIFIED: &str = "the controllers have lost metadata that this log was written under";
 
 impl<H> Logs<H> {
-    /// Whether the controllers still have the metadata that this log was written under.
+    /// Returns whether the log was written under metadata that the controllers still have, or have lost.
     pub(super) fn origin(&self, at: TopicPartition) -> Origin {
         if self.unverified.contains(&at) { Origin::LostMetadata } else { Origin::KnownMetadata }
     }
 }
 
 impl<H: Clone> LogManager<H> {
-    /// The last metadata that this broker has applied. Its next registration reports that, so that the
-    /// controller can tell whether it has lost any.
+    /// Returns the last metadata that this broker has applied. The next registration includes it, so that the
+    /// controller can detect a loss of metadata.
     pub fn history(&self) -> Option<BrokerHistory> {
         lock(&self.metadata_checkpoint).history()
     }
@@ -50,7 +50,7 @@ impl<H: Clone> LogManager<H> {
     /// Records that the controller has refused a registration, because it lacks [`LogManager::history`].
     ///
     /// # Errors
-    /// The operator has not accepted the loss. The broker must exit.
+    /// Returns an error unless the operator has accepted the loss. The broker must then exit.
     pub fn history_refused(&self) -> Result<(), MetadataWentBack> {
         let mut checkpoint = lock(&self.metadata_checkpoint);
         let error = checkpoint.record_loss(&*self.store.disk);

@@ -4,7 +4,7 @@
 //! and the reaction to a full disk. It only queues the syncs of records (`syncs.rs`) and the unlinks
 //! (`removals.rs`), which a slow disk can delay without limit.
 //!
-//! If a tick waits for the disk all the same, the broker starts another beside it. So each job and task is
+//! If a tick blocks on the disk anyway, the broker starts another tick concurrently. So each job and task is
 //! marked while it runs, and the other ticks skip it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +122,7 @@ impl Timers {
 impl<H: Clone> LogManager<H> {
     /// Runs one tick: the queued tasks, and the periodic jobs that are due. Returns when to call it next.
     ///
-    /// If a call waits for the disk, another may run beside it, and does all the other work.
+    /// If a call blocks on the disk, a concurrent call may do the remaining work.
     pub fn maintain(&self, rt: &impl Runtime<Handle = H>) -> Mono {
         let now = rt.now().mono;
 
@@ -281,7 +281,7 @@ impl<H: Clone> LogManager<H> {
 }
 
 impl<H> Hosted<H> {
-    /// Creates the file of the next segment without the lock, if the log needs one.
+    /// Creates the file of the next segment without holding the replica's lock, if the log needs one.
     fn prepare_segment(&self, rt: &impl Runtime<Handle = H>) -> Result<(), LogError> {
         let plan =
             self.with_log(rt, |log| if log.needs_next_segment() { Some(log.next_segment()) } else { None });

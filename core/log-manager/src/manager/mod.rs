@@ -56,7 +56,7 @@ use logs::{Condition, Departure, Hosted, Logs};
 ///
 /// One thread calls [`LogManager::apply`], another [`LogManager::maintain`] and a third
 /// [`LogManager::clean`]. Any number call [`LogManager::sync_next`] and [`LogManager::remove_next`]. Only
-/// these and [`LogManager::close`] take the lock that is held during disk work.
+/// these, `release` and [`LogManager::close`] take the main lock, which is held during disk work.
 #[derive(Debug)]
 pub struct LogManager<H> {
     config: LogManagerConfig,
@@ -104,7 +104,7 @@ pub struct LogManager<H> {
     scrubbed_bytes: AtomicU64,
     /// The disk has failed. This is never reset.
     failed: AtomicBool,
-    /// The lists of superseded and of new logs are durable. See [`LogManager::may_unfence`].
+    /// Whether the lists in `marked_logs.rs` are durable. See [`LogManager::may_unfence`].
     has_saved_marks: AtomicBool,
 }
 
@@ -127,7 +127,7 @@ impl<H: Clone> LogManager<H> {
     /// Opens a formatted log directory. The logs in it stay closed until the first [`LogManager::apply`].
     ///
     /// # Errors
-    /// The directory belongs to another node or cluster, or cannot be read.
+    /// Returns an error if the directory belongs to another node or cluster, or cannot be read.
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
@@ -260,7 +260,7 @@ impl<H: Clone> LogManager<H> {
     /// Queues the background work for a replica's `SaveEpochs`, `SyncDue`, `RemoveFiles` or `LogFailed`.
     ///
     /// # Panics
-    /// On any other effect.
+    /// Panics on any other effect.
     pub fn schedule(&self, rt: &impl Runtime, at: TopicPartition, settings: &TopicSettings, effect: Effect) {
         match effect {
             Effect::SaveEpochs(_) => self.queue_sync(rt, SyncTask::Epochs, at),

@@ -109,7 +109,7 @@ impl<H: Clone> LogManager<H> {
         }
 
         let mut owners = logs.directory_owners();
-        // A directory that exists belongs to the topic whose exact name it has, so those claim first.
+        // A directory that exists belongs to the topic whose exact name it has, so existing logs claim first.
         let (existing, new): (Vec<_>, Vec<_>) =
             sources.iter().partition(|(_, source)| matches!(source, Source::Existing(_)));
         for (at, _) in existing.into_iter().chain(new) {

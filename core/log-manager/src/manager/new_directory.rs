@@ -2,8 +2,8 @@
 //!
 //! The records may still be on the previous disk, so each absent log that has other replicas is marked as
 //! *new* until it is in sync. If so many of a partition's logs are new that a committed record could be
-//! missing from all others, its leader takes no writes. It waits until the brokers return with their previous
-//! directories, or until the operator *releases* the partition, which gives those records up.
+//! missing from all the remaining logs, the leader takes no writes. It waits until the brokers return with
+//! their previous directories, or until the operator *releases* the partition, which gives those records up.
 //! `new_directories.rs` in `minikafka_replication` makes that decision. This file keeps the marks, passes on
 //! a release and reports the wait.
 //!
@@ -86,7 +86,7 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Unmarks the new logs that are in sync. An unhealthy or stalled replica keeps its mark, because it may
-    /// be unable to tell.
+    /// not know whether it is in sync.
     pub(super) fn forget_synced_new_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         let is_new = |hosted: &Hosted<H>| {
             rt.is_stalled(&hosted.handle) || rt.update(&hosted.handle, |replica, _| replica.is_new())
@@ -113,7 +113,7 @@ impl<H: Clone> LogManager<H> {
         true
     }
 
-    /// Returns whether a leader resigns although the previous directories have not returned, and warns of that once.
+    /// Returns whether a leader resigns without the previous directories that it awaited, and warns once.
     pub(super) fn report_given_up_directories(
         &self,
         rt: &impl Runtime<Handle = H>,

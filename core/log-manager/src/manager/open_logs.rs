@@ -71,7 +71,7 @@ impl LogProvenance {
     }
 }
 
-/// Why a log cannot be used as it is.
+/// The reason why a log cannot be used as it is.
 struct Defect {
     severity: Severity,
     reason: String,
@@ -309,7 +309,7 @@ impl<H: Clone> LogManager<H> {
         replica
     }
 
-    /// Collects the [`LogProvenance`] about a log that has just been opened.
+    /// Builds the [`LogProvenance`] of a log that has just been opened.
     fn provenance(&self, logs: &Logs<H>, plan: &OpenPlan) -> LogProvenance {
         let directory = &self.store.directory;
         let state = logs.image.partition(plan.at);
@@ -323,6 +323,7 @@ impl<H: Clone> LogManager<H> {
         let leads_next = state.is_some_and(|state| leads_next(self.config.broker, state));
         // The operator may have copied only a part of a backup over the new log.
         let may_be_half_copied = is_new && has_files && leads_next && !logs.copying.contains_key(&plan.at);
+
         LogProvenance {
             high_watermark: directory.checkpointed(Checkpoint::HighWatermark, &plan.topic, plan.at.partition),
             is_older_copy: may_be_half_copied
@@ -385,7 +386,7 @@ impl<H: Clone> LogManager<H> {
         severity.map(|severity| Defect { severity, reason: shortened_reason(end, committed) })
     }
 
-    /// Wraps a log in a replica without a role, which knows where the log comes from.
+    /// Wraps a log in a replica that has no role yet, and passes the log's provenance on to that replica.
     fn online_replica(&self, plan: &OpenPlan, provenance: LogProvenance, log: Log) -> Replica {
         let config = plan.settings.replica.clone();
         let mut replica = Replica::new(plan.at, self.config.broker, log, provenance.high_watermark, config);

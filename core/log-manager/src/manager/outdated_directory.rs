@@ -6,8 +6,8 @@
 //! 3. It is elected, and both intact followers truncate from 300 to 100.
 //!
 //! A copy has the directory id of its original, so the controllers cannot tell them apart. The broker can, by
-//! broker epochs. The directory stores the epoch of the last run that used it (`history_file.rs`), and the
-//! metadata shows which registration the new one replaces. If the directory has epoch 10, but the new
+//! comparing broker epochs. The directory stores the epoch of the last run that used it (`history_file.rs`),
+//! and the metadata shows which registration the new one replaces. If the directory has epoch 10, but the new
 //! registration replaces epoch 20, then the run with epoch 20 happened elsewhere.
 //!
 //! The epochs also differ if the last start was interrupted after it had registered, but before it had stored

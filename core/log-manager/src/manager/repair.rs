@@ -161,8 +161,8 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Finds out where an unhealthy or copying replica stands. Returns `None` if the copy has gone offline
-    /// and has not been inspected yet.
+    /// Determines the repair state of an unhealthy or copying replica. Returns `None` if the copy has gone
+    /// offline and has not been inspected yet.
     fn observe<'a>(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -185,7 +185,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Whether a damaged replica may give up its log now, can resign in favour of another, or must stay.
+    /// Determines whether a damaged replica may give up its log, can resign for a successor, or must stay.
     fn observe_damaged(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -346,8 +346,8 @@ impl<H: Clone> LogManager<H> {
 
         let reason = hosted.with_records_after_damage(rt, damage);
         // Damage below the log start offset affects only deleted records, but can still stop the cleaner. So
-        // it is repaired like any other if another replica can lead, and is dismissed only here, where none
-        // can.
+        // it is repaired like any other damage if another replica can lead. Here no other replica can, so the
+        // damage is dismissed.
         if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
             logs.unhealthy.remove(&hosted.at);
             self.report_damage_cleared(rt, logs, hosted, Ending::DamageDeleted.reason());
@@ -392,7 +392,7 @@ impl<H: Clone> LogManager<H> {
         rt.update(&hosted.handle, Replica::accept_log_end);
         self.report_damage_cleared(rt, logs, hosted, reason);
 
-        // Worse damage may have been found meanwhile.
+        // Inspect the replica again, because worse damage may have been found meanwhile.
         self.queue_task(rt, Task::InspectDamage, hosted.at);
         Ok(())
     }
@@ -530,7 +530,7 @@ impl<H: Clone> LogManager<H> {
 }
 
 impl<H> Hosted<H> {
-    /// Whether `min.insync.replicas` keeps the others from committing without this replica.
+    /// Whether `min.insync.replicas` keeps the other replicas from committing without this one.
     fn is_needed_to_commit(&self, state: &PartitionState) -> bool {
         self.settings.replica.min_insync_replicas >= state.replicas.len()
     }

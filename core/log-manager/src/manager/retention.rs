@@ -6,7 +6,7 @@
 //!
 //! Log maintenance runs a check every `log.retention.check.interval.ms`, and more often on a full disk. A
 //! check deletes one *group* of each log's segments, which bounds how long it holds the replica's lock, and
-//! queues a task for the next. Each group needs current settings again.
+//! queues a task for the next. The settings must be current for each group.
 
 use std::time::Duration;
 

@@ -77,8 +77,8 @@ impl<H: Clone> LogManager<H> {
         pause.max(self.config.scrub_interval)
     }
 
-    /// Verifies the next part of one log, and returns its size. It leaves in `range` what remains, or `None`
-    /// if this pass is done with the log: it is complete, gone, unavailable or damaged.
+    /// Verifies the next part of one log, and returns the bytes read. Sets `range` to the offsets that
+    /// remain, or to `None` if the log is completely verified, gone, unavailable or damaged.
     fn verify(
         &self,
         rt: &impl Runtime<Handle = H>,

@@ -14,11 +14,11 @@ use crate::config::LogManagerConfig;
 use crate::event::LogEvent;
 use crate::runtime::Runtime;
 
-/// The reserve grows by its smallest size for this many replicas, which make the checkpoints longer.
+/// More replicas make the checkpoints longer, so the reserve grows by `reserve_bytes` per this many replicas.
 const REPLICAS_PER_RESERVE: u64 = 256;
-/// It also grows for compacted copies of the internal topics, by at most this many times its smallest size.
+/// For compacting the internal topics, the reserve grows by at most this many times `reserve_bytes`.
 const MAX_COMPACTION_RESERVES: u64 = 64;
-/// With less free space than this many reserves, deleted data is removed without the configured delays.
+/// If less than this many times `reserve_bytes` is free, deleted data is removed without the usual delays.
 const LOW_SPACE_RESERVES: u64 = 32;
 /// The time between attempts to free space while the disk is full.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
@@ -59,7 +59,7 @@ fn compaction_bytes(config: &LogManagerConfig, largest_internal_log: u64) -> u64
 }
 
 impl<H: Clone> LogManager<H> {
-    /// What keeps this broker from appending, for its heartbeats. Never waits for the disk.
+    /// Returns what keeps this broker from appending, for its heartbeats. Never waits for the disk.
     pub fn shortage(&self) -> Option<Shortage> {
         self.reserve.shortage()
     }

@@ -195,8 +195,8 @@ impl<H: Clone> LogManager<H> {
         has_stale_marker: bool,
     ) -> LoadPlan {
         // A wiped disk or a backup can lack a log without any checkpoint entry to show it, so an absent log
-        // may be a lost one. That is also true of an outdated directory (`outdated_directory.rs`), but an
-        // interrupted start looks the same as one. So it is not included here: its absent logs are created
+        // may be a lost one. An outdated directory (`outdated_directory.rs`) can lack logs too, but cannot be
+        // told apart from an interrupted start. So it is not included here: its absent logs are created
         // empty, and wait a few seconds for their followers like its other logs.
         let may_lack_logs = wiped || has_stale_marker;
         seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
@@ -248,7 +248,7 @@ impl<H: Clone> LogManager<H> {
     }
 }
 
-/// Whether the metadata credits `broker` with every committed record.
+/// Whether, according to the metadata, `broker` has every committed record.
 fn is_eligible(broker: BrokerId, state: &PartitionState) -> bool {
     state.recovery == Recovery::Recovered && (state.isr.contains(&broker) || state.elr.contains(&broker))
 }

@@ -1,9 +1,9 @@
 //! Syncs logs in the background, on threads of their own, so that retention and checkpoints do not wait for a
 //! slow disk.
 //!
-//! A sync is planned under the replica's lock, runs without it, and takes it again to advance the recovery
-//! point. The logs take *turns* of about one file each (`sync_queue.rs`), so that one with many unsynced
-//! segments does not hold up the others.
+//! A sync is planned under the replica's lock and runs without it. The lock is then taken again to advance
+//! the recovery point. The logs take *turns* of about one file each (`sync_queue.rs`), so that one with many
+//! unsynced segments does not hold up the others.
 
 use minikafka_model::TopicPartition;
 use minikafka_replication::Severity;

@@ -22,7 +22,8 @@ pub(crate) struct Copying {
     pub(crate) clean_until: Option<CleanUntil>,
     /// How complete the copy is known to be.
     pub(crate) progress: Progress,
-    /// The last process has stopped cleanly with this replica in the ISR. Set until the copy is opened.
+    /// Whether the last process stopped cleanly, and this replica is in the ISR or the ELR. Cleared when the
+    /// copy is opened.
     pub(crate) stopped_in_sync: bool,
 }
 

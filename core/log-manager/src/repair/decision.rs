@@ -16,7 +16,7 @@ use crate::set_aside::{Elections, Lineage, Records};
 /// `damage` is the text for the operator, and `severity` is `None` for a replica that is offline.
 #[derive(Debug)]
 pub(crate) enum State<'a> {
-    /// The log could not be opened for lack of space or descriptors.
+    /// The log could not be opened for lack of space, descriptors or a free directory name.
     Unopened { has_successor: bool },
     /// The replica is damaged, can be elected, and has no successor.
     Irreplaceable { damage: String, severity: Option<Severity>, has_most_complete_log: bool },
@@ -46,7 +46,7 @@ pub(crate) enum State<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Context {
     pub(crate) in_isr: bool,
-    /// Whether `min.insync.replicas` keeps the others from committing without this replica.
+    /// Whether `min.insync.replicas` keeps the other replicas from committing without this one.
     pub(crate) needed_to_commit: bool,
     pub(crate) unclean_elections: bool,
     pub(crate) compacted: bool,
@@ -58,7 +58,7 @@ pub(crate) struct Context {
 pub(crate) enum Origin {
     #[default]
     KnownMetadata,
-    /// The controllers have lost it, and the operator has accepted that. Epochs may have been used twice.
+    /// The controllers lost the metadata, and the operator accepted that. Epochs may have been used twice.
     LostMetadata,
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum Step {
     LeaveIsr,
     /// Waits for the followers to report whether they have more records.
     AwaitFollowers,
-    /// Creates the log that it lacks, and leads with that.
+    /// Creates an empty log in place of the missing one, and leads with it.
     StartEmpty,
     /// Reports the repair as blocked, unless the log start has passed the damage.
     AwaitSuccessor { damage: String },
@@ -81,7 +81,7 @@ pub(crate) enum Step {
     AcceptLogEnd(Ending),
     /// Renames the log to `*-damaged` and starts an empty one.
     SetAside { damage: String, proof: Unelectable },
-    /// Keeps fetching, and deletes the old logs that lie below `log_start`.
+    /// Keeps fetching, deletes the old logs that lie below `log_start`, and appends the `salvage` batches.
     Follow { log_start: Offset, salvage: Option<Salvage> },
     /// Syncs the copy, then deletes or keeps the old logs.
     Finish,
@@ -278,6 +278,7 @@ fn writes(copying: &Copying, context: Context) -> Writes {
             .set_aside
             .iter()
             .all(|old| old.checkpoint.is_some_and(|checkpoint| checkpoint.needed_to_commit));
+
     if copying.progress == Progress::CaughtUp {
         Writes::Allowed(Grounds::CaughtUp)
     } else if copying.elections() == Elections::AllClean {

@@ -1,4 +1,4 @@
-//! Whether the end of a repair deletes an old log.
+//! Decides whether an old log is deleted or kept at the end of a repair.
 //!
 //! A damaged replica has set its *old* log aside, and fetched a new *copy* from the leader, its *source*. The
 //! old log is kept if there is any doubt that the copy has all its committed records.

@@ -74,7 +74,7 @@ pub(crate) struct Inventory {
     pub(crate) deleted: Vec<PathBuf>,
     /// The `*-damaged` directories.
     pub(crate) damaged: Vec<DamagedCopy>,
-    /// What to report once there is a runtime to report it to.
+    /// The events to emit once a `Runtime` is available.
     pub(crate) events: Vec<LogEvent>,
 }
 
@@ -336,7 +336,7 @@ impl Store {
         self.disk.sync_dir(dir).map_err(io_error(DiskOp::SyncDir, dir))
     }
 
-    /// Occupies descriptors, so that opening logs cannot take the last ones.
+    /// Holds up to `count` descriptors until the result is dropped, so that opening logs cannot take them.
     pub(crate) fn reserve_descriptors(&self, count: usize) -> Vec<Arc<dyn File>> {
         let path = self.directory.path().join(META_PROPERTIES);
         (0..count).map_while(|_| self.disk.open(&path, OpenMode::Read).ok()).collect()

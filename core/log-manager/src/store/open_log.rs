@@ -1,8 +1,8 @@
 //! Opens one log, and classifies it as healthy, damaged or unusable. The log manager calls it on several
 //! threads at once.
 //!
-//! Damage is not cut away, because the files may hold the last copy of the records behind it. Two marker
-//! files in a partition's directory change how it opens:
+//! A log is not truncated at its damage, because the files may hold the last copy of the later records. Two
+//! marker files in a partition's directory change how it opens:
 //!
 //! | Marker | Written by | Meaning |
 //! |---|---|---|
@@ -120,7 +120,7 @@ impl Store {
         }
 
         if is_restored {
-            // The operator accepts the loss of what the repair's source had added, which needs no truncation.
+            // The operator accepts losing the records that only the repair's source had. No need to truncate.
             self.remove_marker(&dir.path, ACCEPT_DATA_LOSS)?;
             self.clear_restored(&dir.path)?;
             return self.open_existing(dir, at, config, now);

@@ -83,11 +83,11 @@ impl Bucket {
         self.throttle_time()
     }
 
-    /// Charges for an amount only if it fits into the burst. A larger amount than the burst counts as fitting
-    /// once the bucket is empty.
+    /// Charges for an amount only if it fits into the burst. An amount above the burst fits once the bucket
+    /// is empty.
     ///
     /// # Errors
-    /// The time to wait until the amount fits.
+    /// Returns the time to wait until the amount fits.
     #[deprecated(note = "fetches are measured by `Window::try_charge`")]
     pub fn try_charge(&mut self, amount: f64) -> Result<(), Duration> {
         let cost = (amount / self.rate.0).min(self.burst);
