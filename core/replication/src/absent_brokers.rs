@@ -83,7 +83,7 @@ impl Leader {
         counted.map(|(_, end)| *end)
     }
 
-    /// The followers that have not reported, or whose broker has gone since.
+    /// The followers that have not reported their log end, or whose broker has become inactive since.
     pub(crate) fn absent_followers(&self, replica: &ReplicaState) -> Vec<BrokerId> {
         let is_present = |id: &BrokerId| self.reported_ends.contains_key(id) && replica.is_eligible(*id);
         self.followers.keys().copied().filter(|id| !is_present(id)).collect()
@@ -104,8 +104,8 @@ impl Leader {
         }
     }
 
-    /// Whether this leader no longer waits for the follower: it accepts a loss, and a session has passed
-    /// since the wait began or the follower returned.
+    /// Whether this leader no longer waits for the follower: it accepts a loss, and
+    /// `broker.session.timeout.ms` has passed since the wait began or the follower returned.
     fn has_given_up_on(&self, replica: &ReplicaState, follower: BrokerId, now: Mono) -> bool {
         seeded_bug!(replica.config, AbsentBrokerAwaitedForever => return false);
         let returned_at = self.returned_at.get(&follower).copied();

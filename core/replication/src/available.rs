@@ -1,7 +1,7 @@
 //! Counts the bytes that a fetch could read while it waits for `fetch.min.bytes`.
 //!
-//! Each wake-up adds the distance between two positions in the segment. Reading the records instead would
-//! make the work grow with the square of the wait.
+//! Each time the fetch is woken, the size of the new batches is computed from their positions in the segment.
+//! Reading all the records again each time would make the work grow with the square of the wait.
 
 use minikafka_model::Offset;
 

@@ -15,8 +15,8 @@ pub struct ReplicaConfig {
     /// Whether the partition may resume with an empty log, as after an unclean election, if the leader and
     /// every follower that fetches from it have started without their logs.
     ///
-    /// This is set for `__transaction_state` if the cluster allows unclean elections. That topic never allows
-    /// them itself, but with all of its logs gone no transaction is left to protect.
+    /// This is set for `__transaction_state` if the cluster allows unclean elections. That topic never has
+    /// unclean elections itself, but once all of its logs are gone, no transaction is left to protect.
     pub allows_empty_start: bool,
     /// `broker.session.timeout.ms`. A leader that has lost its log, and may resume without the lost records,
     /// waits this long for an absent broker that could have them.

@@ -40,7 +40,7 @@ pub enum ConsumerFetchResult {
         /// The current log bounds.
         bounds: Bounds,
     },
-    /// The reader holds records that this log does not.
+    /// The consumer has read records that this log does not have.
     Diverging(Divergence, Bounds),
     /// OFFSET_OUT_OF_RANGE (1).
     OutOfRange(Bounds),
@@ -144,9 +144,9 @@ impl ReplicaState {
 
     /// The first offset that a consumer may not read.
     ///
-    /// Consumers stop at the high watermark. An election can remove a record above it and give its offset to
-    /// another. A consumer that had read the first would have seen a write that never happened, and would
-    /// skip the second.
+    /// Consumers stop at the high watermark. An election can replace a record `x` above it with a record `y`
+    /// at the same offset. A consumer that had read `x` would have seen a write that was never committed, and
+    /// would skip `y`.
     pub(crate) fn readable_end(&self, isolation: Isolation) -> Offset {
         seeded_bug!(self, TransactionBug::ReadAboveLastStableOffset => return self.high_watermark);
         match isolation {

@@ -63,6 +63,6 @@ pub struct ReplicaDamage {
     pub reason: String,
     /// What the replica can still do.
     pub severity: Severity,
-    /// The leader epoch in which damage was first found. The replica does not fetch in a later one.
+    /// The leader epoch in which damage was first found. The replica does not fetch in later epochs.
     pub(crate) found_in: LeaderEpoch,
 }

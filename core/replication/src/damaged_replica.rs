@@ -22,7 +22,7 @@ use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 impl Replica {
-    /// Records damage and reports it with [`Effect::LogFailed`]. Repeated reports have no effect.
+    /// Records damage and reports it with [`Effect::LogFailed`], unless damage at least as severe is known.
     pub fn mark_damaged(&mut self, reason: String, severity: Severity, out: &mut Vec<Effect>) {
         self.run(out, |role, replica, out| {
             replica.mark_damaged(role.as_leader_mut(), reason, severity, out);
@@ -77,7 +77,7 @@ impl Replica {
         !replica.is_read_only() || replica.awaits_followers()
     }
 
-    /// Forgets damage that retention or DeleteRecords has removed from the log. Returns whether it did.
+    /// Clears the damage and returns true if retention or DeleteRecords has deleted the unreadable batch.
     pub fn clear_deleted_damage(&mut self, out: &mut Vec<Effect>) -> bool {
         let cleared = self.run(out, |_, replica, _| {
             let log_start = replica.log.start_offset();
@@ -134,7 +134,7 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// Clears the marks of an older copy, a superseded log and a new log once the replica is in sync.
+    /// Clears `is_older_copy`, `superseded` and `is_new` once the replica is in sync.
     ///
     /// A read-only replica keeps them even while it is in the ISR. It stays a member only until another
     /// replica can take over, so its membership proves nothing about its log.

@@ -9,7 +9,8 @@ use minikafka_storage::{EpochCheckpoint, Reach, Removal, SyncUpto};
 use crate::event::ReplicaEvent;
 use crate::outcome::ProduceDone;
 
-/// Identifies a follower's stream to this broker. The runtime assigns ids and never reuses them.
+/// Identifies a *stream*, which carries one fetch session of a follower to this broker. The runtime assigns
+/// ids and never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
@@ -52,7 +53,7 @@ pub enum Effect {
     SyncDue(SyncUpto),
     /// The fetch state changed other than through a fetch response. Add the result of
     /// [`Replica::restart_fetch`](crate::Replica::restart_fetch) to the fetcher's session, or remove the
-    /// partition if there is none.
+    /// partition from the session if the result is `None`.
     AskChanged,
     /// Record and log this event.
     Emit(ReplicaEvent),
@@ -71,7 +72,7 @@ pub enum Effect {
 pub struct IsrProposal {
     /// The proposer's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch that the change builds on (compare and set).
+    /// The partition epoch that the change is based on. The controller rejects the change if it is stale.
     pub partition_epoch: PartitionEpoch,
     /// The proposed ISR, with the broker epoch at which each member was in sync. `None` skips the check.
     pub isr: BTreeMap<BrokerId, Option<BrokerEpoch>>,

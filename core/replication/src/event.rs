@@ -26,10 +26,10 @@ pub enum ReplicaEvent {
         high_watermark: Offset,
         /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// Whether the replica may lack committed records. If so, any from `epoch_start` on are lost, and
-        /// its records from `high_watermark` on may differ from the committed ones.
+        /// Whether the replica may lack committed records. If so, the committed records from `epoch_start` on
+        /// are lost, and this replica's records from `high_watermark` on may differ from the committed ones.
         unclean: bool,
-        /// Whether it will hand over to a follower that has more records.
+        /// Whether this leader will hand over to a follower that turns out to have more records.
         #[serde(skip)]
         awaits_followers: bool,
     },
@@ -85,7 +85,8 @@ pub enum ReplicaEvent {
         /// The partition epoch on which the proposal was based.
         partition_epoch: PartitionEpoch,
     },
-    /// The leader gave up on a follower that delayed a write, and keeps it from joining the ISR.
+    /// The leader stopped waiting for a *straggler*, a follower that delayed a write. It *holds* the follower
+    /// out of the ISR for a while (`straggler/`).
     StragglerHeld {
         /// The reason code.
         reason: Reason,
@@ -210,7 +211,7 @@ impl IsrDecision {
 
 impl ReplicaEvent {
     /// Whether the event is an ISR proposal, or a failed write that an ISR change could have avoided. Such
-    /// changes need a controller, so the broker notes on these events if the controllers do not respond.
+    /// changes need a controller, so the broker adds a note to these events if no controller responds.
     pub const fn is_about_isr(&self) -> bool {
         matches!(
             self,

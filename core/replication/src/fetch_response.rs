@@ -27,14 +27,14 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 
 impl Replica {
     /// Starts a new fetch generation, so earlier responses are ignored. Returns `None` if the replica cannot
-    /// fetch. The fetcher calls it when it adds the partition to its session or reconnects.
+    /// fetch. The fetcher calls this when it adds the partition to its session or reconnects.
     pub fn restart_fetch(&mut self) -> Option<FetchState> {
         let Online { role, state } = self.online_mut()?;
         role.as_follower_mut()?.restart_fetch(state)
     }
 
     /// Like [`Replica::restart_fetch`], but changes nothing unless the replica follows `leader`. The fetcher
-    /// of an earlier leader may connect late, and must not invalidate the current one's generation.
+    /// of an earlier leader may connect late, and must not invalidate the fetches to the current leader.
     pub fn restart_fetch_from(&mut self, leader: BrokerId) -> Option<FetchState> {
         let Online { role, state } = self.online_mut()?;
         let follower = role.as_follower_mut()?;

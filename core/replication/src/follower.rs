@@ -77,7 +77,8 @@ pub enum Next {
     Ask(FetchState),
     /// Fetch no earlier than the given time.
     AskAt(FetchState, Mono),
-    /// Pause until [`Replica::epochs_written`](crate::Replica::epochs_written) returns the next step.
+    /// Batches of a new leader epoch are held back until that epoch is checkpointed. Pause until
+    /// [`Replica::epochs_written`](crate::Replica::epochs_written) returns the next step.
     Held,
     /// ListOffsets: request the leader's log bounds and pass them to
     /// [`Replica::leader_bounds`](crate::Replica::leader_bounds).
@@ -104,8 +105,7 @@ pub(crate) struct Follower {
     pub(crate) leader_high_watermark: Option<Offset>,
     /// Whether the leader could not read its log for a fetch.
     pub(crate) leader_storage_error: bool,
-    /// The fetch error that was last reported as an event, so that repeats are not. A successful fetch clears
-    /// it.
+    /// The last fetch error that was reported as an event. It is not reported again until a fetch succeeds.
     pub(crate) reported_error: Option<ErrorCode>,
     /// The number of fetches rejected because the leader had not applied its epoch yet.
     pub(crate) early_fetches: u32,
@@ -199,8 +199,8 @@ impl Follower {
         self.fetch_after(replica, now, replica.config.fetch_backoff)
     }
 
-    /// Takes the batches that wait for their epoch's checkpoint, and returns to `Phase::Fetching`. In any
-    /// other phase than `Phase::Held`, it changes nothing.
+    /// Takes the batches that wait for their epoch's checkpoint, and returns to `Phase::Fetching`. Does
+    /// nothing unless the phase is `Phase::Held`.
     pub(crate) fn take_held(&mut self) -> Option<Received> {
         match std::mem::replace(&mut self.phase, Phase::Fetching) {
             Phase::Held(received) => Some(received),

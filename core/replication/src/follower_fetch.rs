@@ -29,7 +29,7 @@ pub struct FollowerFetch {
     pub position: Offset,
     /// Epoch of the batch before `position`; none while the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// The follower's log end offset. Present for a new request, absent for a wake-up.
+    /// The follower's log end offset. `None` if the replica has seen this request before, as after a wake-up.
     pub acknowledged: Option<Offset>,
     pub log_start: Offset,
     /// Whether the follower's last append failed for lack of disk space or file descriptors.
@@ -43,7 +43,7 @@ pub struct FollowerFetch {
     /// Whether the leader may delay sending a new high watermark or log start offset (the two *marks*) until
     /// it has records to send with them.
     pub marks_may_wait: bool,
-    /// The read limit. Zero bytes only records the follower's progress.
+    /// The read limit. With zero bytes, the fetch only records the follower's progress.
     pub limit: ReadLimit,
 }
 
@@ -64,7 +64,7 @@ pub enum FollowerFetchResult {
         /// The current log bounds.
         bounds: Bounds,
     },
-    /// Nothing to send now: [`Effect::WakeStream`] will come.
+    /// There is nothing to send now. [`Effect::WakeStream`] follows when the partition changes.
     Parked {
         /// Whether the high watermark or the log start has moved, and has yet to be sent.
         untold: bool,
@@ -207,8 +207,7 @@ impl Leader {
         progress.cannot_append = fetch.cannot_append && acknowledged < log_end;
 
         // The leader keeps samples of where its log ended at recent times. An ISR member that has reached a
-        // sample counts as caught up at that time. Other followers do not: a new replica of a young log
-        // reaches the oldest sample with its first records, and the high watermark would then wait for it.
+        // sample counts as caught up at that time. Other followers do not (see `refresh_caught_up`).
         let is_member = self.isr.maximal_contains(fetch.broker);
         seeded_bug!(replica.config, NewReplicaCreditedWithPast => let is_member = true);
         if is_member {

@@ -58,7 +58,7 @@ enum Entry {
     NotBefore(FetchState, Mono),
     /// The leader has the current fetch state.
     Sent { generation: u64 },
-    /// Waits for something else: an epoch checkpoint, the leader's bounds, newer metadata.
+    /// The partition waits for an epoch checkpoint, the leader's log bounds or newer metadata.
     Idle,
 }
 
@@ -89,7 +89,7 @@ pub struct FollowerSession {
 }
 
 impl FollowerSession {
-    /// A session for a stream just opened.
+    /// Creates an empty session for a newly opened stream.
     pub fn new(limits: FetchLimits) -> FollowerSession {
         FollowerSession {
             limits,
@@ -109,7 +109,7 @@ impl FollowerSession {
     pub fn add(&mut self, partition: TopicPartition, fetch: FetchState) {
         let removal_was_unsent = self.forgotten.remove(&partition);
         if removal_was_unsent {
-            // The leader still has it, and must learn of the next removal.
+            // The leader's session still has the partition, so a later removal must be sent.
             self.known.insert(partition);
         }
 
@@ -130,7 +130,8 @@ impl FollowerSession {
         }
     }
 
-    /// Keeps requests flowing even without partitions, while some wait outside the session for a throttle.
+    /// Makes the session send requests even if it has no partitions. The fetcher sets this while throttled
+    /// partitions wait outside the session.
     pub fn set_keep_alive(&mut self, keep_alive: bool) {
         self.keep_alive = keep_alive;
     }
@@ -224,8 +225,7 @@ impl FollowerSession {
         self.outstanding = self.outstanding.saturating_sub(1);
     }
 
-    /// Whether a response matches the partition's fetch state. A preliminary check that needs no replica
-    /// lock.
+    /// Whether a response matches the partition's fetch state. This preliminary check needs no replica lock.
     pub fn expects(&self, partition: TopicPartition, generation: u64) -> bool {
         match self.entries.get(&partition) {
             Some(Entry::Sent { generation: sent }) => *sent == generation,

@@ -1,8 +1,8 @@
 //! Syncs the log for `flush.messages`.
 //!
 //! A leader requests the sync as an effect and keeps appending, so all writes that arrive during one sync
-//! share the next. Until then it neither acknowledges nor commits them. A follower syncs in place, once per
-//! fetch response, because its next fetch acknowledges its entire log.
+//! share the next. It neither acknowledges nor commits a write before its sync. A follower blocks on one sync
+//! per fetch response, because its next fetch acknowledges its entire log.
 
 use minikafka_model::{Mono, Offset};
 use minikafka_storage::{LogError, SyncUpto};

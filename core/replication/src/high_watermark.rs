@@ -1,8 +1,8 @@
 //! When a record is committed: the leader's rule for the high watermark.
 //!
 //! The controller may elect any member of the ISR. A record is therefore committed only when every replica
-//! that the controller *might* regard as a member has it. That includes a follower whose entry the leader has
-//! proposed, because the controller may have accepted it before the leader gets the response.
+//! that the controller *might* regard as a member has it. That includes a follower that the leader has
+//! proposed to add, because the controller may accept the proposal before the leader gets the response.
 
 use minikafka_model::{BrokerId, Mono, Offset, seeded_bug};
 

@@ -141,8 +141,8 @@ impl Leader {
 
     /// Checks whether a follower with a parked fetch can join the ISR, one proposal at a time.
     ///
-    /// A fetch is parked when the follower has every record, so it will not report its offset again and
-    /// trigger the usual check. Call this whenever another condition for joining may have changed.
+    /// A fetch is parked when the follower has every record. That follower reports no new offset, so the
+    /// usual check does not run. Call this whenever another condition for joining may have changed.
     pub(crate) fn maybe_expand_isr_with_parked(
         &mut self,
         replica: &ReplicaState,

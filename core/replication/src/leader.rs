@@ -35,9 +35,9 @@ pub(crate) struct Leader {
     /// The first leader epoch of this *leadership*: the unbroken run of epochs that this process has led. The
     /// epoch can rise without a change of leader, as when a reassignment removes a follower.
     pub(crate) since: LeaderEpoch,
-    /// The log end offset when that epoch began.
+    /// The log end offset when the epoch `since` began.
     pub(crate) leadership_start: Offset,
-    /// The log end offset when this epoch began.
+    /// The log end offset when the current epoch began.
     pub(crate) epoch_start: Offset,
     /// False until the epoch's start offset is on disk.
     pub(crate) accepts_writes: bool,
@@ -52,8 +52,7 @@ pub(crate) struct Leader {
     pub(crate) throttled: BTreeSet<BrokerId>,
     /// The appended writes whose response waits for the high watermark or for a sync.
     pub(crate) purgatory: Purgatory,
-    /// The waiting writes that may reveal a straggler: a follower that delays a write for longer than
-    /// `minikafka.replica.straggler.ms`.
+    /// The waiting writes that are timed in order to detect stragglers.
     pub(crate) watched_writes: WatchedWrites,
     /// The stragglers that may not join the ISR yet.
     pub(crate) holds: Holds,
@@ -156,7 +155,8 @@ impl Leader {
         self.watched_writes.restart_waits();
     }
 
-    /// Ends what is bound to one epoch: the followers' fetches and a pending ISR change.
+    /// Wakes the followers' parked fetches and withdraws a pending ISR change, because both are valid in only
+    /// one leader epoch.
     pub(crate) fn end_epoch(&mut self, out: &mut Vec<Effect>) {
         self.wake_streams(out);
         if self.isr.in_flight() {

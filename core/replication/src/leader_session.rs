@@ -33,8 +33,8 @@ use crate::outcome::Bounds;
 use crate::read::{ReadBatches, ReadLimit};
 use crate::seeded::SeededBug;
 
-/// How long a high watermark update waits to be sent along with records. Under load it needs no response of
-/// its own. On an idle partition it is sent after this delay (Kafka takes `replica.fetch.wait.max.ms`).
+/// How long a new high watermark waits for records to be sent with. Under load it thus needs no response of
+/// its own. On an idle partition it is sent after this delay (Kafka waits `replica.fetch.wait.max.ms`).
 /// Without any delay, the number of responses would double.
 const OFFSET_UPDATE_DELAY: Duration = Duration::from_millis(10);
 
@@ -317,7 +317,8 @@ impl LeaderSession {
     /// a new partition, while the leader holds all the others.
     pub const MAX_REQUESTS: usize = 64;
 
-    /// A new stream of a follower. Its window is the follower's limit on requests, up to `max_window`.
+    /// Creates the session for a follower's new stream. The window of each partition is the follower's limit
+    /// on requests in flight, capped at `max_window`.
     pub fn new(
         stream: StreamId,
         follower: BrokerId,
@@ -437,8 +438,7 @@ impl LeaderSession {
     }
 
     /// Like [`LeaderSession::next_turn`], but only for a partition whose replica has yet to see its fetch
-    /// state, and without reading records. A partition that has records gets another turn, after those that
-    /// have waited.
+    /// state, and without reading records. A partition that has records joins the end of the ready list.
     pub fn next_acknowledgement(&mut self) -> Option<(TopicPartition, FollowerFetch)> {
         self.requests.front()?;
         let partition = self.next_updated()?;
@@ -706,7 +706,7 @@ impl LeaderSession {
         }
     }
 
-    /// After a response: how many partitions have records that did not fit in it.
+    /// The number of partitions with records that did not fit in the last response.
     pub fn queued_partitions(&self) -> usize {
         self.queued
     }

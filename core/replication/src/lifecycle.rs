@@ -6,7 +6,7 @@
 //!
 //! It also guards against a frozen process. While a broker is frozen for longer than its session, another
 //! process can register with the same id. `BrokerLifecycle::responds_until` gives the deadline after which
-//! the broker must delay its responses to clients until it has tried to find out.
+//! the broker must delay its responses to clients, until it has tried to find out whether it was replaced.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl Default for LifecycleConfig {
 const SHUTDOWN_HEARTBEAT: Duration = Duration::from_millis(50);
 /// The backoff after a heartbeat that reached no active controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// The least time that a heartbeat gets for its response.
+/// The minimum timeout of a heartbeat request.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A broker heartbeat request.
@@ -243,7 +243,7 @@ impl BrokerLifecycle {
 
         // A failed heartbeat also extends `responds_until`. So time out within three quarters of the time
         // that is left until then, or an unreachable controller would delay the responses to clients. If no
-        // time is left, they are delayed already.
+        // time is left, those responses are delayed already.
         let until_responses_wait = self.responds_until.since(self.last_heartbeat);
         if !until_responses_wait.is_zero() {
             timeout = timeout.min(until_responses_wait * 3 / 4);
@@ -277,7 +277,7 @@ impl BrokerLifecycle {
         self.registration.is_some_and(|registration| registration.broker_epoch == epoch)
     }
 
-    /// Fails if `registered`, the epoch of this broker id in committed metadata, belongs to a later process.
+    /// Checks that `registered`, the epoch of this broker id in committed metadata, is not a later process's.
     /// Call it before the replicas act on that metadata. Otherwise:
     ///
     /// 1. Broker 1 freezes and is fenced. A replacement registers, and is elected.
@@ -287,7 +287,7 @@ impl BrokerLifecycle {
     /// Such a response therefore also carries the committed broker epoch. Pass that to this function too.
     ///
     /// # Errors
-    /// The broker must exit without applying the metadata.
+    /// Another process has replaced this one. The broker must exit without applying the metadata.
     pub fn check_not_replaced(&self, registered: Option<BrokerEpoch>) -> Result<(), Replaced> {
         seeded_bug!(self.bug, SuccessorIgnored => return Ok(()));
         match self.registered_as.zip(registered) {

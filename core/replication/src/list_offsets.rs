@@ -59,7 +59,7 @@ pub enum EpochEndResult {
 }
 
 impl Replica {
-    /// ListOffsets for one partition. `any_role` lets a follower respond, for debugging.
+    /// Handles ListOffsets for one partition. `any_role` lets a follower respond, for debugging.
     pub fn list_offsets(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -121,8 +121,8 @@ impl Replica {
         })
     }
 
-    /// The first offset of each epoch of the log. `None` unless this replica has led without a gap from the
-    /// epoch `since` on, or if it has lost the end of its log.
+    /// Returns the first offset of each epoch of the log. Returns `None` if this replica has not led without
+    /// a break from the epoch `since` on, or if it has lost the end of its log.
     pub fn epoch_starts(&self, since: LeaderEpoch) -> Option<Vec<(LeaderEpoch, Offset)>> {
         let replica = self.state()?;
         if self.leader_since() != Some(since) || replica.has_lost_tail() {
@@ -133,7 +133,7 @@ impl Replica {
         Some(entries.iter().map(|entry| (entry.epoch, entry.start)).collect())
     }
 
-    /// OffsetForLeaderEpoch for one partition: where `epoch` ends in the leader's log. `leader_epoch` is the
+    /// Handles OffsetForLeaderEpoch: finds where `epoch` ends in the leader's log. `leader_epoch` is the
     /// epoch that the client believes to be current.
     pub fn end_of_epoch(&self, leader_epoch: Option<LeaderEpoch>, epoch: LeaderEpoch) -> EpochEndResult {
         let follower_may_serve = false;

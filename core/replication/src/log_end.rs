@@ -8,8 +8,8 @@
 //! B           a/1    d/2
 //! ```
 //!
-//! Epochs alone are not enough either. A log that retention or DeleteRecords has emptied has none, and its
-//! end still shows which offsets were used.
+//! Epochs alone are not enough either. A log that retention or DeleteRecords has emptied has no epoch, but
+//! its end offset still shows which offsets were used.
 
 use minikafka_model::{LeaderEpoch, Offset};
 use minikafka_storage::Log;

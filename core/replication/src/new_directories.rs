@@ -40,8 +40,8 @@ pub struct NewDirectories {
     pub brokers: Vec<BrokerId>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
-    /// The brokers that have not reported their log end, or have gone since. If there are any, the partition
-    /// waits for them even if only one log is new.
+    /// The brokers that have not reported their log end, or have become inactive since. If there are any, the
+    /// partition waits for them even if only one log is new.
     pub absent: Vec<BrokerId>,
 }
 
@@ -73,7 +73,7 @@ pub enum Release {
 }
 
 impl Replica {
-    /// Records that the broker has started without this log, so that it is new until it is in sync.
+    /// Records that the broker has started without this log. The log counts as new until it is in sync.
     pub fn mark_new(&mut self) {
         if let Some(online) = self.online_mut() {
             online.state.is_new = true;
@@ -85,13 +85,13 @@ impl Replica {
         self.state().is_some_and(|replica| replica.is_new)
     }
 
-    /// The new directories that keep this leader from going on.
+    /// The new directories and absent brokers that keep the partition from resuming, if this replica leads.
     pub fn awaited_directories(&self) -> Option<NewDirectories> {
         let (leader, replica) = self.as_leader()?;
         leader.describe_wait(replica)
     }
 
-    /// The new directories with which this leader goes on, because the operator or the topic accepts the loss.
+    /// The new directories and absent brokers that this leader does not wait for, because it accepts a loss.
     pub fn accepted_directories(&self) -> Option<NewDirectories> {
         let (leader, replica) = self.as_leader()?;
         if !leader.accepts_loss(replica) {
@@ -239,7 +239,7 @@ impl NewDirectories {
         format_brokers(&self.brokers)
     }
 
-    /// What the partition goes on without, if the loss is accepted.
+    /// Names the directories and brokers whose records are given up if the loss is accepted.
     pub fn describe_loss(&self) -> String {
         let directories = format!("the previous data directories of {}", self.names());
         if self.absent.is_empty() {

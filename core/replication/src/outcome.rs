@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::reason::{LaggingReplica, LaggingReplicas};
 
-/// Why a request failed the leadership or leader epoch check (KIP-320).
+/// Why a replica cannot serve a request: its role, its leader epoch (KIP-320) or the state of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotServed {
     /// NOT_LEADER_OR_FOLLOWER (6).
@@ -25,7 +25,7 @@ pub enum NotServed {
         /// This replica's leader epoch.
         ours: LeaderEpoch,
     },
-    /// KAFKA_STORAGE_ERROR (56): the log directory is offline.
+    /// KAFKA_STORAGE_ERROR (56): the log is offline, or is damaged or may lack committed records.
     Offline,
 }
 
@@ -270,13 +270,13 @@ pub enum TransactionRefusal {
     /// The write was not verified, or its transaction has ended since.
     #[error("the batch is not part of an ongoing transaction")]
     NotOngoing,
-    /// The guard is from an earlier leadership, or too old. A retry is verified again.
+    /// The write was verified under an earlier leadership, or too long ago. A retry is verified again.
     #[error("the partition changed while the transaction was being verified; retry the write")]
     GuardExpired,
     /// A producer with an open transaction sent a batch outside it.
     #[error("producer {0} has an open transaction, but its batch is not transactional")]
     NotTransactional(ProducerId),
-    /// A version 2 marker arrived after the producer's next transaction had begun, and would end that one.
+    /// A version 2 marker arrived after the producer's next transaction had begun, and would end it.
     #[error("the marker is late: producer {0} has begun another transaction in epoch {1}")]
     LateMarker(ProducerId, ProducerEpoch),
     /// A newer coordinator has written a marker for the producer.

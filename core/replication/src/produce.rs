@@ -50,7 +50,7 @@ pub(crate) enum AppendOrigin {
 impl Replica {
     /// Checks a client's batch against the rules for transactions, and appends it. Every client batch takes
     /// this path, unless it shares a disk write with others (`produce_all.rs`). Only a batch that opens a
-    /// transaction needs a `guard`.
+    /// transaction needs a `guard` (`verification.rs`).
     ///
     /// # Errors
     /// The batch breaks a rule for transactions.
@@ -230,8 +230,8 @@ impl Leader {
         };
 
         if origin == AppendOrigin::Coordinator {
-            // A coordinator waits for the high watermark by itself, so a straggler delays it whatever its
-            // `acks`.
+            // A coordinator waits for the high watermark by itself, so a slow follower delays its write
+            // whatever the `acks` are. The write is therefore timed to detect such followers (`straggler/`).
             self.watch_write(replica, now.mono, written.last_offset);
         }
         Ok(self.acknowledge_or_delay(

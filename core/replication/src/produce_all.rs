@@ -186,7 +186,7 @@ impl Leader {
             return false;
         }
 
-        // The log can judge only the first batch. Each later one must continue the one before it.
+        // The producer state can validate only the first batch. Each later one must continue its predecessor.
         let are_in_sequence = log.producers().validate(first) == ProducerVerdict::Accept
             && headers().zip(headers().skip(1)).all(|(previous, next)| continues_sequence(previous, next));
         if !are_in_sequence {

@@ -1,8 +1,8 @@
 //! Tracks on the leader how far each follower has come, and when it was last caught up.
 //!
-//! By Kafka's rule, a follower is caught up if it fetches from the leader's log end, or from where that was
-//! at its previous fetch. Pipelined writes can keep a healthy follower several fetches behind. For a member
-//! of the ISR, the last caught-up time therefore also follows from samples of the leader's log end offset.
+//! By Kafka's rule, a follower is caught up if it fetches from the leader's log end, or from where that log
+//! ended at its previous fetch. Pipelined writes can keep a healthy follower several fetches behind. For a
+//! member of the ISR, the last caught-up time therefore also follows from samples of the leader's log end.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -33,7 +33,7 @@ struct Sample {
 }
 
 impl CaughtUpSamples {
-    /// Records a sample. Called before each append and for each fetch response.
+    /// Records a sample. The leader calls this before each append and for each follower fetch.
     pub(crate) fn record(&mut self, now: Mono, log_end: Offset, lag_time_max: Duration) {
         if let Some(newest) = self.samples.back_mut()
             && newest.log_end == log_end

@@ -9,8 +9,8 @@ use minikafka_storage::{
     AbortedTransaction, LogError, LogReader, ReadLimit as LogReadLimit, ReadRecords, ReadStop, TailCache,
 };
 
-/// The most segments in one read for a follower. The follower may roll a segment for each one that it
-/// receives, and its fetcher's other partitions wait meanwhile.
+/// The maximum number of segments in one read for a follower. The follower may roll a segment for each one
+/// that it receives, and its fetcher's other partitions wait meanwhile.
 const MAX_SEGMENTS_PER_READ: usize = 8;
 
 /// A consumer's `isolation.level`.
@@ -199,8 +199,8 @@ fn read_for_follower(
     Ok(read)
 }
 
-/// How many fetches of at most `max_bytes` a follower needs from an offset to the log end. It reads the disk,
-/// so call it without the replica's lock. `None` if the log cannot be read.
+/// How many fetches of at most `max_bytes` a follower needs from an offset to the log end. This estimate
+/// reads the disk, so make it without the replica's lock. `None` if the log cannot be read.
 pub fn fetches_to_log_end(reader: &LogReader, from: Offset, max_bytes: u64) -> Option<u64> {
     if from >= reader.end_offset() {
         return Some(0);

@@ -257,7 +257,7 @@ impl Replica {
     pub fn tick(&mut self, now: Mono, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, out| {
             // The high watermark also waits for a follower that is about to join the ISR. If that follower
-            // has stopped fetching, the wait ends with time.
+            // has stopped fetching, only a tick notices that the wait is over.
             leader.maybe_increment_high_watermark(replica, now, out);
             leader.expire_writes(replica, now, out);
             leader.maybe_shrink_isr(replica, now, out);
@@ -291,7 +291,7 @@ impl Replica {
         timers.into_iter().flatten().min()
     }
 
-    /// The log, for flushing, checkpoints, retention and rolling; none when offline.
+    /// The log, or `None` if the replica is offline or removed.
     pub fn log(&self) -> Option<&Log> {
         self.state().map(|state| &state.log)
     }
@@ -332,8 +332,8 @@ impl Replica {
         leader.accepts_writes || (led_previous_epoch && leader.awaits_checkpoint(replica))
     }
 
-    /// The epoch since which this replica has led without a gap. State that is valid only while no other
-    /// broker leads lasts for as long as this value does.
+    /// The epoch since which this replica has led without a break. As long as this value stays the same, no
+    /// other broker has led the partition.
     pub fn leader_since(&self) -> Option<LeaderEpoch> {
         self.as_leader().map(|(leader, _)| leader.since)
     }

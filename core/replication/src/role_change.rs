@@ -76,7 +76,7 @@ impl Replica {
         self.run_as_leader(out, |leader, replica, out| {
             leader.maybe_increment_high_watermark(replica, now, out);
 
-            // The rule for stragglers may have been switched on while writes wait for one.
+            // `minikafka.replica.straggler.ms` may have been set while writes wait for a slow follower.
             if let Some(last_offset) = leader.purgatory.last_awaiting_commit() {
                 leader.watch_write(replica, now, last_offset);
             }
@@ -91,7 +91,7 @@ impl Replica {
             return Next::Stop;
         }
 
-        // Only the call for the current role has an effect.
+        // Of the next two calls, only the one for the current role has an effect.
         self.run_as_leader(out, |leader, replica, out| {
             // The checkpoint of an earlier epoch lacks the start of this one.
             if leader_epoch == replica.leader_epoch {
@@ -302,8 +302,8 @@ impl Role {
 }
 
 impl ReplicaState {
-    /// Whether this replica, which leads now and is named again in a new epoch, has led without a gap. The
-    /// epoch rises in that way when a reassignment removes a follower. The leader then keeps its waiting
+    /// Whether this leader, which `metadata` names as the leader of a new epoch too, has led without a break.
+    /// The epoch rises in that way when a reassignment removes a follower. The leader then keeps its waiting
     /// writes, because failing them would only make their producers store them twice.
     ///
     /// If epochs were skipped, another broker may have led in between and served the same producers and

@@ -92,11 +92,11 @@ pub enum SeededBug {
     OldTailCommitted,
     /// A leader that was paused, or has waited for its disk, counts that time as its followers' lag.
     OwnStallCountsAsLag,
-    /// A succession goes on however many replicas are on new directories.
+    /// A read-only leader chooses a successor (`succession.rs`) however many replicas are on new directories.
     NewLogsTakeOver,
-    /// A succession goes on as soon as one replica has its directory back.
+    /// A read-only leader chooses a successor as soon as one replica has its directory back.
     FirstReturnedDirectoryTakesOver,
-    /// A succession that has waited for several directories goes on without the last, whatever the minimum ISR.
+    /// A leader that has waited for several directories goes on without the last, whatever the minimum ISR.
     LastNewLogTakenForReplacedDisk,
 }
 

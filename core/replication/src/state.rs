@@ -216,7 +216,7 @@ impl ReplicaState {
         Effect::WriteEpochs { leader_epoch: self.leader_epoch, checkpoint: self.log.epoch_checkpoint() }
     }
 
-    /// Schedules the work that follows an append. Returns its first offset if `flush.messages` needs a sync.
+    /// Schedules the work after an append. Returns the first new offset if `flush.messages` needs a sync.
     pub(crate) fn after_append(&self, appended: Option<Appended>, out: &mut Vec<Effect>) -> Option<Offset> {
         let appended = appended?;
         if appended.epochs_changed {
@@ -236,8 +236,8 @@ impl ReplicaState {
 
     /// Wakes the parked consumers that are affected by what has changed since `before`.
     ///
-    /// After a truncation or a move of the log start that is all of them, because their positions may be out
-    /// of range and the offsets that they have seen are outdated.
+    /// A truncation or a move of the log start wakes all of them, because their positions may be out of range
+    /// and the offsets that they have seen are outdated.
     pub(crate) fn wake_consumers_after_change(&mut self, before: Bounds, out: &mut Vec<Effect>) {
         let start_has_moved = self.log.start_offset() != before.log_start;
         let was_truncated = self.log.end_offset() < before.log_end;

@@ -48,8 +48,8 @@ pub struct ReplicaStatus {
     pub isr_change: Option<(Vec<BrokerId>, Mono)>,
     /// On a leader: its followers.
     pub followers: Vec<(BrokerId, Progress)>,
-    /// On a leader: the followers outside the maximal ISR that only their lag keeps from joining. Writes wait
-    /// for them too if they have caught up recently.
+    /// On a leader: the followers outside the maximal ISR that may join as soon as they have caught up.
+    /// Writes wait for them too if they have caught up recently.
     pub joining: Vec<BrokerId>,
     /// On a leader: the stragglers outside the ISR, and when each may return.
     pub held: BTreeMap<BrokerId, Mono>,

@@ -1,7 +1,7 @@
 //! Keeps a straggler, a follower that has delayed writes, out of the ISR for a while. That time is a *hold*.
 //!
-//! A follower that stutters catches up between its stops, and would otherwise join again just in time to
-//! delay the next writes.
+//! A follower that pauses repeatedly catches up between its pauses. Without a hold, it would rejoin just in
+//! time to delay the next writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Holds {
         self.suspended_until.is_some()
     }
 
-    /// Ends a suspension whose time is over, and returns whether it did.
+    /// Ends the suspension if its time is over. Returns whether a suspension has ended.
     pub(crate) fn maybe_resume(&mut self, now: Mono) -> bool {
         self.suspended_until.take_if(|until| now >= *until).is_some()
     }

@@ -46,8 +46,8 @@ use crate::replica::Replica;
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
-/// How long a leader with a shortened log waits for followers that do not fetch. Kafka would not wait at all,
-/// so a broker that stays down must not block the partition.
+/// How long a leader with a shortened or outdated log waits for followers that do not fetch. The limit keeps
+/// a broker that stays down from blocking the partition. Kafka does not wait at all.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(5);
 
 impl Replica {
@@ -76,7 +76,7 @@ impl Replica {
     }
 
     /// Lets a leader in a former directory give up on the followers that do not report within
-    /// `FOLLOWER_WAIT`. It still yields to one that does, so no more is lost than necessary.
+    /// `FOLLOWER_WAIT`. It still yields to a follower that does report, so no more is lost than necessary.
     #[deprecated(note = "a leader that accepts a loss limits its wait by itself")]
     pub fn limit_wait_for_followers(&mut self, now: Mono, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, _| {
@@ -96,7 +96,7 @@ impl ReplicaState {
     /// Whether a follower's log has records that this one has lost.
     ///
     /// A crash only removes records. An outdated log may also have a tail that a later leader has replaced,
-    /// so its length proves nothing against a later epoch.
+    /// so a follower whose log ends in a later epoch is then more complete even if its log is shorter.
     fn is_less_complete_than(&self, follower: LogEnd) -> bool {
         let own = LogEnd::of(&self.log);
         let is_outdated = self.severity().is_some_and(Severity::may_have_replaced_tail);
@@ -197,8 +197,8 @@ impl Leader {
     /// Whether the leader may choose a successor from the reports that it has.
     ///
     /// A follower that has not reported may have the newest log, so the leader normally waits for all of
-    /// them. It gives up on one in two cases: losing records is allowed, or its own log is shortened or
-    /// outdated and `FOLLOWER_WAIT` has passed, after which it would go on with that log anyway.
+    /// them. It gives up on such a follower if losing records is allowed. It also gives up after
+    /// `FOLLOWER_WAIT` if its own log is shortened or outdated, because it would then use that log anyway.
     fn has_waited_for_reports(&self, replica: &ReplicaState, now: Mono, severity: Severity) -> bool {
         let wait_is_over = now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
         !self.awaits_reports(replica, now) || (severity.awaits_followers_briefly() && wait_is_over)

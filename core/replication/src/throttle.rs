@@ -47,9 +47,9 @@ impl TokenBucket {
         self.balance.ceil() as usize
     }
 
-    /// The read limit for one partition's turn: zero if the bucket is empty, and otherwise at least the
-    /// largest oversized batch so far. A partition with small batches may thus overdraw the bucket as far as
-    /// one with large batches does. Otherwise it would get almost nothing of the rate.
+    /// The limit for one read of a partition: zero if the bucket is empty, and otherwise at least the largest
+    /// oversized batch so far. A partition with small batches may thus overdraw the bucket as far as one with
+    /// large batches does. Otherwise the partition with small batches would get almost none of the rate.
     pub fn read_limit(&mut self, now: Mono) -> usize {
         match self.available(now) {
             0 => 0,

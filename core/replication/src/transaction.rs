@@ -162,7 +162,7 @@ impl Replica {
         let entry = replica.unfenced_producer(marker.producer, marker.epoch)?;
 
         // A version 2 marker carries a higher epoch than the transaction that it ends, so a transaction that
-        // is open in the marker's epoch is a later one. The last epoch is exempt, as it cannot be raised.
+        // is open in the marker's epoch is a later one. `i16::MAX` is exempt, as it cannot be raised.
         let is_last_epoch = marker.epoch.0 == i16::MAX;
         if v2 && is_ongoing(entry, marker.epoch) && !is_last_epoch {
             return Err(TransactionRefusal::LateMarker(marker.producer, marker.epoch));

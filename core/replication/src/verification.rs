@@ -1,8 +1,8 @@
 //! Keeps a late write from opening a transaction that nobody ends (KIP-890, KAFKA-14561).
 //!
 //! Before a transaction's first write to a partition, the leader asks the coordinator whether the transaction
-//! is ongoing. It may end while the response travels. The leader therefore takes a guard before it asks, and
-//! accepts the write only if no marker has ended the transaction since.
+//! is ongoing. The transaction may end while the response is in flight. So the leader first notes its log end
+//! in a *guard*, and accepts the write only if no marker has ended the transaction since.
 
 use std::collections::BTreeMap;
 

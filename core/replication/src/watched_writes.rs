@@ -55,7 +55,7 @@ enum Wait {
 }
 
 impl WatchedWrites {
-    /// Starts to watch a write, unless it or a later one is watched already, as after a retry.
+    /// Starts to watch a write. A retry is ignored if its first copy or a later write is watched already.
     pub(crate) fn watch(&mut self, now: Mono, last_offset: Offset) {
         let is_retry = self.writes.back().is_some_and(|newest| newest.last_offset >= last_offset);
         if is_retry {

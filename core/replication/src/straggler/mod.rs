@@ -169,8 +169,8 @@ impl Leader {
 
     /// Holds the stragglers, and proposes an ISR without them.
     ///
-    /// If that ISR would be too small, it only releases the held followers that can replace them: those that
-    /// have the records below `end`.
+    /// If that ISR would be too small, the stragglers stay for now. The leader instead releases the held
+    /// followers that could replace them, which are those that have the records below `end`.
     fn stop_waiting(
         &mut self,
         replica: &mut ReplicaState,

@@ -49,7 +49,7 @@ impl Replica {
     }
 }
 
-/// The wait of a broker before its controlled shutdown. The runtime announces the stop to
+/// Tracks which leaders a broker waits for before its controlled shutdown. The runtime announces the stop to
 /// [`PlannedStop::pending_leaders`] every [`PlannedStop::INTERVAL`], until there are none.
 #[derive(Debug)]
 pub struct PlannedStop {
