@@ -24,7 +24,7 @@ const STALL: Duration = Duration::from_secs(1);
 /// lasting, and not as a short burst, once it has this many requests and is at least one `PERIOD` old.
 const LASTING_BACKLOG_REQUESTS: usize = 8;
 
-/// The number of Produce requests that may be unfinished at once. It grows like TCP's in slow start.
+/// Limits the unfinished Produce requests of one connection. It grows like TCP's window in slow start.
 #[derive(Debug)]
 pub struct WriteWindow {
     /// How many requests may be unfinished at once; at least 1.
@@ -36,7 +36,7 @@ pub struct WriteWindow {
     draining: usize,
     /// Whether a request waits for the window.
     has_waiting_request: bool,
-    /// When the period began over which `peak` and `idle` are measured.
+    /// The start of the current period, over which `peak` and `idle` are measured.
     period_start: Mono,
     /// The most unfinished requests in this period.
     peak: usize,
@@ -131,7 +131,7 @@ impl WriteWindow {
 
     /// Whether the window may grow. If retries would be stored twice, the first step from one request to two
     /// needs a lasting backlog. A short backlog does not show that the client needs more throughput:
-    /// librdkafka sends a separate request for each partition, so even a slow producer causes one.
+    /// librdkafka sends a separate request for each partition, so even a slow producer causes short backlogs.
     fn may_grow(&self, now: Mono) -> bool {
         let is_lasting =
             self.backlog_len >= LASTING_BACKLOG_REQUESTS && now >= self.backlog_since.after(PERIOD);

@@ -1,10 +1,9 @@
 //! The request and response of `POST /v1/faults/clients`, with which the lab (the fault-injection tool behind
 //! `minikafka lab`) installs its [`Rule`]s on a broker. Each request to which a rule applies is a *hit*.
 //!
-//! The lab repeats its entire set of rules to each broker, so a broker that restarts gets them again. A
-//! rule's `count` limits its hits in the whole cluster, so the lab divides the count into a *quota* per
-//! broker. A request that matches beyond its broker's quota waits until the lab raises the quota or ends the
-//! rule.
+//! The lab keeps resending all its rules to each broker, so a broker that restarts gets them again. A rule's
+//! `count` limits its hits in the whole cluster, so the lab divides the count into a *quota* per broker. A
+//! request that matches beyond its broker's quota waits until the lab raises the quota or ends the rule.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +62,7 @@ pub struct LogRequest {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ClientFaultsReport {
     pub incarnation: u64,
-    /// By rule id.
+    /// The counts of each rule, by rule id.
     pub rules: BTreeMap<u64, RuleCounts>,
     pub requests: Vec<LoggedRequest>,
 }

@@ -1,4 +1,4 @@
-//! Rules that inject faults into client requests, and the messages in which the lab sends them to a broker.
+//! Rules that inject faults into client requests, and the messages in which `minikafka lab` installs them.
 
 mod client_faults;
 mod request_log;

@@ -56,10 +56,10 @@ pub struct Commit {
     pub offset: i64,
 }
 
-/// The ids of one test's records: a tag of nine digits, then the record's number in six.
+/// The ids of one test's records. An id is a nine-digit tag followed by a six-digit record number.
 ///
-/// Digits survive a change of case, and fifteen of them fit a JSON number exactly. Each id also has the forms of
-/// a UUID and of a 32-bit integer.
+/// Digits survive a change of case, and fifteen of them fit a JSON number exactly. Each id can also be
+/// written as a UUID and as a 32-bit integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordIds {
     tag: u32,

@@ -68,7 +68,7 @@ pub enum RuleAction {
     Error,
     /// Executes the request, and closes the connection in place of the response.
     LoseResponse,
-    /// Executes the request, and sends the response late. When the rule ends, it is sent at once.
+    /// Executes the request, and sends the response late. If the rule ends first, it is sent then.
     Delay,
     /// Executes the request only when the rule ends.
     Hold,
@@ -92,7 +92,7 @@ pub struct Rule {
     pub error: Option<String>,
     /// How much later the response is sent or lost.
     pub delay_ms: Option<u64>,
-    /// The most requests that the rule applies to, over all brokers.
+    /// The maximum number of requests that the rule applies to, summed over all brokers.
     pub count: Option<u64>,
     /// How long the rule lasts. The default is five minutes.
     pub for_ms: Option<u64>,

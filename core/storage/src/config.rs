@@ -7,7 +7,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 pub struct LogConfig {
     /// `segment.bytes`: a segment is rolled before it would grow beyond this size.
     pub segment_bytes: u32,
-    /// `segment.ms`, less the jitter that the caller drew from `segment.jitter.ms`.
+    /// `segment.ms`, minus the random jitter of up to `segment.jitter.ms` that the caller has chosen.
     pub segment_ms: i64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u32,
@@ -26,7 +26,7 @@ pub struct LogConfig {
     pub file_delete_delay_ms: u64,
     /// `flush.messages`: a sync is due after this many records. `None` leaves syncing to the OS.
     pub flush_messages: Option<u64>,
-    /// `preallocate`: reserve the space of a segment when it is made.
+    /// `preallocate`: whether to reserve a segment's disk space when the segment is created.
     pub preallocate: bool,
     /// `producer.id.expiration.ms`.
     pub producer_expiration_ms: i64,

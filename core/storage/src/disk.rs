@@ -42,8 +42,8 @@ pub struct DirEntry {
 /// A file system. Its errors are those of the operating system. A full disk must be reported as
 /// [`io::ErrorKind::StorageFull`].
 ///
-/// A new, renamed or removed name is only sure to survive a power loss after [`Disk::sync_dir`] of its
-/// directory, the content of a file only after [`File::sync`].
+/// Creating, renaming or removing a file is durable only after [`Disk::sync_dir`] of its directory. The
+/// content of a file is durable only after [`File::sync`].
 pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens a file.
     ///
@@ -51,7 +51,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
 
-    /// The names in a directory, in order.
+    /// Lists the entries of a directory, sorted by name.
     ///
     /// # Errors
     /// Returns the operating system's I/O error.
@@ -81,7 +81,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory with all that is in it.
+    /// Removes a directory and its contents.
     ///
     /// # Errors
     /// Returns the operating system's I/O error.
@@ -93,7 +93,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error. Only resource exhaustion may be retried.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Wall-clock time of the last change of a file in milliseconds since 1970, where it is known.
+    /// Returns a file's modification time, or `None` if it is unknown.
     ///
     /// # Errors
     /// Returns the operating system's I/O error.
@@ -128,8 +128,8 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error.
     fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize>;
 
-    /// Reads up to `len` bytes into a buffer of its own; fewer only at the end of the file. An implementation
-    /// may spare the zeroing of the buffer.
+    /// Reads `len` bytes into a new buffer, or fewer at the end of the file. An implementation can override
+    /// this to avoid zeroing the buffer.
     ///
     /// # Errors
     /// Returns the operating system's I/O error.
@@ -158,8 +158,7 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves space up to `len` bytes without changing the size. A hint: a disk that cannot do it does
-    /// nothing.
+    /// Reserves space up to `len` bytes without changing the size. This is a hint, which a disk may ignore.
     ///
     /// # Errors
     /// Returns the operating system's I/O error.

@@ -57,11 +57,11 @@ pub struct Damage {
 /// The scope of an error's impact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
-    /// Only this call has failed. The log is unchanged.
+    /// Only this call has failed. The log stays usable.
     Call,
-    /// The replica goes offline. The other replicas in its log directory stay online.
+    /// The replica is damaged, and becomes read-only or goes offline. The other replicas are not affected.
     Replica,
-    /// All replicas in the log directory go offline. If it was the last directory, the process exits.
+    /// All replicas in the log directory go offline. A broker has only one directory, so the process exits.
     Directory,
 }
 
@@ -114,7 +114,7 @@ pub enum LogError {
         /// Log end offset.
         end: Offset,
     },
-    /// A batch with a header that no log can hold.
+    /// A batch has invalid offsets or an invalid size.
     #[error("a batch at offset {base} cannot be stored: {why}")]
     BadBatch {
         base: Offset,
@@ -141,7 +141,7 @@ pub enum LogError {
         /// The newest version known here.
         known: i64,
     },
-    /// A text file of the directory cannot be understood.
+    /// A text file, such as a checkpoint, cannot be parsed.
     #[error("{}, line {line}: {why}", path.display())]
     Malformed {
         /// The file.
@@ -163,7 +163,7 @@ pub enum LogError {
 pub(crate) const ENFILE: i32 = 23;
 pub(crate) const EMFILE: i32 = 24;
 
-/// Whether an error is a lack of space, quota or file descriptors, which passes without a repair.
+/// Whether an error is a lack of space, quota or file descriptors. Such an error needs no repair of the log.
 pub fn is_resource_exhaustion(error: &io::Error) -> bool {
     is_out_of_space(error) || matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }

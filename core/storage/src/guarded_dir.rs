@@ -1,4 +1,5 @@
-//! Guards a log's directory against being renamed during operations that run outside the log's lock.
+//! Guards a log's directory against being renamed during operations that run outside the log's lock. The
+//! guard also tells those operations where compaction may have left gaps in the offsets (`log/extent.rs`).
 
 use std::io;
 use std::ops::Deref;

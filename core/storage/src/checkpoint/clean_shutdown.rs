@@ -39,7 +39,7 @@ impl CleanShutdown {
     /// Parses the text of the file. `path` is used only in errors.
     ///
     /// # Errors
-    /// It is malformed, or of a newer version.
+    /// Returns an error if the file is malformed or has a newer version.
     pub fn from_text(path: &Path, text: &str) -> Result<CleanShutdown, LogError> {
         let json: Json =
             serde_json::from_str(text).map_err(|error| malformed(path, error.line(), error.to_string()))?;
@@ -59,8 +59,8 @@ impl CleanShutdown {
         serde_json::to_string(&json).expect("numbers can be serialized")
     }
 
-    /// Whether the marker `text` was written for other recovery points. A marker without a checksum is never
-    /// stale.
+    /// Whether the checksum in the marker `text` differs from that of `recovery_points`. A marker without a
+    /// checksum is never stale.
     pub(crate) fn is_stale(text: &str, recovery_points: &str) -> bool {
         let crc = serde_json::from_str::<Json>(text).ok().and_then(|json| json.recovery_points_crc);
         crc.is_some_and(|crc| crc != crc32fast::hash(recovery_points.as_bytes()))

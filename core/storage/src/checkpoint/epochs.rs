@@ -14,7 +14,7 @@ pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Parses the text of the file. `path` is used only in errors.
 ///
 /// # Errors
-/// It is malformed, of a newer version, or its entries do not rise.
+/// Returns an error if the file is malformed, has a newer version, or its entries are out of order.
 pub(crate) fn epochs_from_text(path: &Path, text: &str) -> Result<EpochHistory, LogError> {
     let mut last: Option<EpochEntry> = None;
     let entries = entries(path, text, |line, fields| {

@@ -27,7 +27,7 @@ impl MetaProperties {
     /// Parses the text of the file. `path` is used only in errors.
     ///
     /// # Errors
-    /// It is malformed, a key is missing, or its version is newer.
+    /// Returns an error if the file is malformed, lacks a key, or has a newer version.
     pub fn from_text(path: &Path, text: &str) -> Result<MetaProperties, LogError> {
         let properties = parse_properties(path, text)?;
         let required = |key: &str| {
@@ -65,7 +65,7 @@ impl MetaProperties {
     }
 }
 
-/// The line number and value of each key. If a key is repeated, its last line counts.
+/// Maps each key to its line number and value. If a key is repeated, its last line counts.
 fn parse_properties(path: &Path, text: &str) -> Result<BTreeMap<String, (usize, String)>, LogError> {
     let mut properties = BTreeMap::new();
     for (index, line) in text.lines().enumerate() {

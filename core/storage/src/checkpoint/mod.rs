@@ -26,14 +26,15 @@ use crate::error::{At, DiskOp, LogError};
 /// The size limit for a file that is read into memory at once. A larger file is not read.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Whether a write waits for the disk.
+/// Whether a write is synced, or left in the page cache.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Durability {
     Synced,
     Cached,
 }
 
-/// A file that is to be replaced in one step: temporary file, sync, rename, sync of the directory.
+/// An atomic replacement of a file. The content is written to a temporary file, which is synced and renamed
+/// into place. The directory is then synced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileWrite {
     pub path: PathBuf,
@@ -67,13 +68,13 @@ impl FileWrite {
             Durability::Cached => Ok(()),
         });
         if written.is_err() {
-            // Gives the space back. If this fails too, the next start removes the file.
+            // Free the space. If the removal fails too, the next start removes the file.
             let _ = disk.remove_file(&path);
         }
         written.at(DiskOp::Write, &path)
     }
 
-    /// Puts the staged file in its place. [`Disk::sync_dir`] of the directory makes it durable.
+    /// Renames the staged file into place. [`Disk::sync_dir`] of the directory makes it durable.
     ///
     /// # Errors
     /// A disk operation fails.
@@ -98,7 +99,7 @@ pub(crate) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), LogError> 
     disk.sync_dir(dir).at(DiskOp::SyncDir, dir)
 }
 
-/// The content of a small file, `None` if it does not exist.
+/// Reads a file of at most `MAX_FILE_BYTES`. Returns `None` if it does not exist.
 pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, LogError> {
     let file = match disk.open(path, OpenMode::Read) {
         Ok(file) => file,

@@ -22,7 +22,7 @@ pub type CheckpointName = (String, PartitionIndex);
 /// Parses the text of any of the three checkpoints. `path` is used only in errors.
 ///
 /// # Errors
-/// It is malformed, or of a newer version.
+/// Returns an error if the file is malformed or has a newer version.
 pub(crate) fn offsets_from_text(
     path: &Path,
     text: &str,
@@ -38,6 +38,7 @@ pub(crate) fn offsets_from_text(
         }
         Ok((line, ((*topic).to_owned(), partition), Offset(offset)))
     })?;
+
     let mut offsets = BTreeMap::new();
     for (line, name, offset) in entries {
         if offsets.insert(name, offset).is_some() {

@@ -14,7 +14,7 @@ const VERSION: i64 = 0;
 /// Parses the text of the file, and returns the topic id. `path` is used only in errors.
 ///
 /// # Errors
-/// It is malformed, or of a newer version.
+/// Returns an error if the file is malformed or has a newer version.
 pub(crate) fn partition_metadata_from_text(path: &Path, text: &str) -> Result<TopicId, LogError> {
     let mut version = None;
     let mut topic = None;

@@ -34,7 +34,7 @@ pub enum DirectoryError {
         /// The directory.
         path: PathBuf,
     },
-    /// It belongs to another cluster.
+    /// The directory belongs to another cluster.
     #[error("{} belongs to the cluster {found}, not to {expected}", path.display())]
     WrongCluster {
         /// The directory.
@@ -44,7 +44,7 @@ pub enum DirectoryError {
         /// The cluster id of this process.
         expected: ClusterId,
     },
-    /// It belongs to another node.
+    /// The directory belongs to another node.
     #[error("{} belongs to the node {found}, not to {expected}: correct node.id, or give this node another directory", path.display())]
     WrongNode {
         /// The directory.
@@ -54,7 +54,7 @@ pub enum DirectoryError {
         /// `node.id` of this process.
         expected: i32,
     },
-    /// It holds the metadata log of a controller of Apache Kafka.
+    /// The directory holds the metadata log of an Apache Kafka controller.
     #[error(
         "{} is the metadata log of Apache Kafka, which minikafka cannot read: use another directory. The \
          cluster then starts without Kafka's topics and records",
@@ -64,7 +64,7 @@ pub enum DirectoryError {
         /// The directory.
         path: PathBuf,
     },
-    /// A file in it cannot be read.
+    /// A disk operation failed, or a file in the directory cannot be parsed.
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -158,7 +158,7 @@ impl LogDirectory {
         read_text(disk, &file)?.map(|text| MetaProperties::from_text(&file, &text)).transpose()
     }
 
-    /// Makes the directory and its `meta.properties`.
+    /// Creates the directory and its `meta.properties`.
     ///
     /// # Errors
     /// A disk operation fails.
@@ -227,7 +227,7 @@ impl LogDirectory {
         Ok(meta)
     }
 
-    /// Reads every checkpoint. One whose file is missing has no entries.
+    /// Reads every checkpoint. A missing file counts as an empty checkpoint.
     fn read_checkpoints(
         disk: &dyn Disk,
         path: &Path,
@@ -278,8 +278,7 @@ impl LogDirectory {
         checkpoints.get(&checkpoint)?.offsets.get(&(topic.to_owned(), partition)).copied()
     }
 
-    /// Opens the log of a directory that [`LogDirectory::open`] found. Different directories may be opened at
-    /// once.
+    /// Opens the log of a directory that [`LogDirectory::open`] found. Several logs may be opened at once.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -338,8 +337,8 @@ impl LogDirectory {
         self.create_or_recover_partition(topic, partition, id, config, now).map(|(log, _)| log)
     }
 
-    /// Like [`LogDirectory::create_partition`], for a directory that may have files. Without checkpoint
-    /// entries they are verified from the start, and truncated at the first damage.
+    /// Like [`LogDirectory::create_partition`], for a directory that may have segments. Because the
+    /// checkpoint entries are dropped, the log is verified from its start and truncated at the first damage.
     ///
     /// # Errors
     /// A disk operation fails.
@@ -356,6 +355,7 @@ impl LogDirectory {
         self.disk.create_dir(&path).at(DiskOp::CreateDir, &path)?;
         self.write_topic_id(&path, id)?;
         sync_parent(&*self.disk, &path)?;
+
         let opening =
             Opening { clean: false, recovery_point: None, start_offset: None, high_watermark: None, now };
         self.open_log(&path, config, opening)
@@ -554,12 +554,12 @@ impl LogDirectory {
         self.remove_directory(dir)
     }
 
-    /// Merges entries into a checkpoint, keeping the others (those of offline replicas). `None` removes an
-    /// entry. The entries are collected under the checkpoint's lock, and the file is written only if it
-    /// changes.
+    /// Merges `entries` into a checkpoint. An offset of `None` removes the partition. Partitions that are not
+    /// listed, such as offline replicas, keep their offsets. The iterator runs under the checkpoint's lock,
+    /// and the file is written only if it changes.
     ///
     /// # Errors
-    /// A disk operation fails; the directory is to be taken offline.
+    /// A disk operation fails. Unless space or file descriptors ran out, take the directory offline.
     pub fn save(
         &self,
         checkpoint: Checkpoint,
@@ -574,6 +574,7 @@ impl LogDirectory {
             };
             known.dirty |= before != offset;
         }
+
         if known.dirty {
             let path = self.path.join(checkpoint.file_name());
             let write = FileWrite { path, bytes: offsets_to_text(&known.offsets).into_bytes() };
@@ -593,8 +594,8 @@ impl LogDirectory {
     }
 }
 
-/// Whether a directory is the metadata log of Apache Kafka: it has the name and, unlike ours, the file
-/// `partition.metadata`.
+/// Whether a directory is the metadata log of Apache Kafka. Both Kafka's and minikafka's are named
+/// `__cluster_metadata-0`, but only Kafka's contains `partition.metadata`.
 ///
 /// # Errors
 /// A disk operation fails.
@@ -625,7 +626,8 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Contents, DirectoryError> {
                 let topic_id = text.map(|text| partition_metadata_from_text(&file, &text)).transpose()?;
                 contents.partitions.push(PartitionDir { topic, partition, path, topic_id });
             }
-            // The remains of an interrupted move between directories are not used: the move restarts.
+            // A `-future` directory is left from Kafka's move of a replica between log directories. It is not
+            // used, and is removed like a deleted one.
             DirectoryKind::Deleted | DirectoryKind::Future => contents.deleted.push(path),
             DirectoryKind::Stray => contents.stray.push(path),
             DirectoryKind::KafkaMetadata if is_kafka_metadata(disk, &path)? => {

@@ -28,9 +28,11 @@ impl LogDirectory {
     pub fn mark_clean(&self, broker_epoch: Option<BrokerEpoch>) -> Result<(), LogError> {
         let path = self.path.join(CLEAN_SHUTDOWN_FILE);
         let file = self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
+
         let checkpoints = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
         let points = offsets_to_text(&checkpoints[&Checkpoint::RecoveryPoint].offsets);
         let text = CleanShutdown { broker_epoch }.to_text_for(&points);
+
         file.write_at(text.as_bytes(), 0).at(DiskOp::Write, &path)?;
         file.sync().at(DiskOp::Sync, &path)?;
         self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path)
@@ -47,7 +49,8 @@ impl LogDirectory {
     }
 }
 
-/// Reads and removes the marker. An unreadable one counts as absent, and a stale one is set aside.
+/// Reads and removes the marker. Returns `None` if it is missing, malformed or stale. A stale marker is
+/// renamed to `STALE_MARKER_FILE` instead of being removed.
 pub(super) fn take(
     disk: &dyn Disk,
     dir: &Path,
@@ -65,6 +68,7 @@ pub(super) fn take(
         Some(Err(error @ LogError::NewerFormat { .. })) => return Err(error),
         Some(Err(_)) | None => None,
     };
+
     let is_stale = text.is_some_and(|text| CleanShutdown::is_stale(&text, &offsets_to_text(recovery_points)));
     if is_stale {
         disk.rename(&path, &dir.join(STALE_MARKER_FILE)).at(DiskOp::Rename, &path)?;

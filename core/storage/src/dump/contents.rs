@@ -67,7 +67,7 @@ pub enum FileDump {
     },
 }
 
-/// The entries of an index in use.
+/// The used entries of an index file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct IndexDump<Entry> {
     /// The entries in the order of the file, without the zeros that pad a preallocated index.

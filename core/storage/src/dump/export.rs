@@ -23,15 +23,16 @@ pub struct ExportCounts {
     pub undecided: u64,
     /// Transaction markers.
     pub control: u64,
-    /// The further copies of records that are in several files.
+    /// Repeated copies of records that are in several files.
     pub duplicates: u64,
     /// The number of bytes whose records could not be read.
     pub skipped_bytes: u64,
 }
 
 /// Visits the records in files of one partition, each once and in the order in which they were written. It
-/// leaves out markers, and transactions that are not known to have committed. Markers are also looked for in
-/// the other files of the same directories, and in the live log beside a set-aside one.
+/// leaves out markers, and transactions that are not known to have committed. It also looks for markers in
+/// the other files of the same directories and, for a `*-stray` or `*-damaged` directory, in the live log
+/// that has replaced it.
 ///
 /// Memory grows only with the number of files and of transactions that are left out.
 ///

@@ -22,7 +22,7 @@ use super::salvage::{SalvageReader, Salvaged, offset_in_name};
 use super::{DumpError, StoredBatch};
 use crate::disk::Disk;
 
-/// Orders and identifies a batch. The checksum keeps the batches of unrelated logs apart.
+/// A batch's leader epoch, base offset and checksum. The checksum keeps the batches of unrelated logs apart.
 pub(super) type BatchKey = (Option<LeaderEpoch>, Offset, u32);
 
 fn key_of(header: &BatchHeader) -> BatchKey {
@@ -80,9 +80,9 @@ pub struct Skipped {
 pub(super) struct Merged<'a> {
     pub(super) batch: StoredBatch,
     pub(super) source: &'a Source,
-    /// No transaction marker is missing between this offset and the batch. It is the end of the previous
-    /// intact batch in the same file, or the offset in the file's name. If damage in between may have
-    /// destroyed a marker, it is the batch's own base offset.
+    /// No transaction marker is missing between this offset and the batch. The offset is the end of the
+    /// previous intact batch in the same file, or the offset in the file's name. If damage in between may
+    /// have destroyed a marker, it is the batch's own base offset.
     pub(super) complete_from: Offset,
     /// Whether the same batch was just returned from another file.
     pub(super) is_duplicate: bool,

@@ -12,11 +12,11 @@
 //! log        b  COMMIT            commits b, and says nothing about a
 //! ```
 //!
-//! A transaction therefore counts as undecided in two cases:
+//! So even if a later marker is found, a transaction counts as undecided in these cases:
 //!
 //! - Offsets are missing between its last batch and the next marker, and its real marker may be among them.
-//! - Its last batch was truncated, and the producer wrote another data batch to the new leader before the
-//!   next marker. That batch may have begun a new transaction.
+//! - The producer wrote another data batch before the next marker, either in another producer epoch or after
+//!   the transaction's last batch was truncated. That batch may have begun a new transaction.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -152,7 +152,7 @@ impl Tracker {
         }
     }
 
-    /// The open transaction of which this batch has records.
+    /// The open transaction that this batch adds records to, if any.
     fn open_with_records(&mut self, header: &BatchHeader) -> Option<&mut OpenTxn> {
         let has_records = header.is_transactional() && !header.is_control() && header.count > 0;
         if has_records { self.open.get_mut(&header.producer_id?) } else { None }

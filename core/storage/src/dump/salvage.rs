@@ -67,7 +67,7 @@ impl SalvageReader {
         })
     }
 
-    /// The number of bytes that are read in all.
+    /// The total number of bytes that this reader covers.
     pub fn size(&self) -> u64 {
         self.segment.size
     }

@@ -28,7 +28,7 @@ pub struct Appended {
     /// Whether a new segment was rolled. A sync up to its base is then due, which Kafka does in the
     /// background.
     pub rolled: bool,
-    /// Whether the epoch history changed: [`Log::epoch_checkpoint`] is to be written.
+    /// Whether the epoch history changed. If so, the caller must write [`Log::epoch_checkpoint`].
     pub epochs_changed: bool,
     /// Whether `flush.messages` calls for a sync.
     pub sync_due: bool,
@@ -37,8 +37,8 @@ pub struct Appended {
 impl Log {
     /// Appends ordered batches that start at or after the log end. Gaps are allowed, for followers of
     /// compacted logs. A leader passes `Batch<Assigned>` and a follower `Batch<Replicated>`. Segments roll
-    /// where they would if each batch came alone, up to a limit. Each gets one vectored write, unless its
-    /// index is nearly full.
+    /// where they would if each batch were appended alone, up to a limit on the number of rolls. Each segment
+    /// gets one vectored write, unless its index is nearly full.
     ///
     /// A follower's empty log may be given a batch that begins before its end and reaches beyond it (the
     /// leader's log start lies in the middle of a batch): the log then restarts with that batch.
@@ -46,8 +46,8 @@ impl Log {
     /// Returns `Ok(None)` if `batches` is empty.
     ///
     /// # Errors
-    /// After resource exhaustion, batches of the call that went into an earlier write stay (see
-    /// [`Log::end_offset`]) and the rest can be retried. After [`LogError::NotBehindEnd`] and
+    /// After resource exhaustion, the batches that were already written stay in the log (see
+    /// [`Log::end_offset`]), and the rest can be retried. After [`LogError::NotBehindEnd`] and
     /// [`LogError::BadBatch`] nothing was written. Otherwise see [`LogError::reach`].
     pub fn append<S: Stored>(
         &mut self,
@@ -61,7 +61,7 @@ impl Log {
     /// zero for batches that were not fetched.
     ///
     /// The high watermark is used only if the leader's compaction has removed records from these batches. The
-    /// records that superseded them lie below it, which [`Log::truncation_loses_keys`] needs to know.
+    /// superseding records then lie below that offset, which [`Log::truncation_loses_keys`] needs to know.
     ///
     /// # Errors
     /// As [`Log::append`].
@@ -297,7 +297,8 @@ impl Log {
         if has_aborts { newest.save_aborted() } else { Ok(()) }
     }
 
-    /// Starts a new segment, unless the active one is empty. The active one may be damaged or unlinked.
+    /// Starts a new segment, unless the active one is empty. This works even if the active segment is damaged
+    /// or its file was deleted.
     ///
     /// # Errors
     /// The new segment's file cannot be created.
@@ -337,9 +338,9 @@ impl Log {
         self.save_first_segment(self.first_segment())
     }
 
-    /// Records the start of an epoch in memory: a new leader at its log end before any record exists, a
-    /// follower before the first batch of a new epoch. Returns the checkpoint to be written (without the
-    /// lock) before records of the epoch are appended; `None` if nothing changed.
+    /// Records the start of an epoch in memory. A new leader calls this with its log end, and a follower
+    /// before the first batch of a new epoch. Returns the checkpoint, or `None` if nothing changed. The
+    /// caller must write the checkpoint, without the lock, before it appends records of the epoch.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> Option<EpochCheckpoint> {
         if !self.epochs.assign(epoch, start) {
             return None;

@@ -33,8 +33,9 @@ pub enum ReadStop {
 }
 
 impl LogReader {
-    /// Like [`LogReader::read`], but from the first batch with records, in whichever segment that is, and
-    /// without empty batches. Only the last batch below `limit.upto` is returned even if it is empty.
+    /// Like [`LogReader::read`], but leaves out empty batches, and starts at the first batch with records in
+    /// whichever segment that is. An empty batch is returned only if the consumer needs it in order to
+    /// advance, as when it is the last batch below `limit.upto`.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -134,8 +135,8 @@ fn join<'a>(batches: impl IntoIterator<Item = (BatchHeader, &'a [u8])>) -> ReadR
 }
 
 /// An ABORT marker to send in place of a control batch that compaction has emptied, or `None` for any other
-/// batch. librdkafka needs it, because its position advances only over records. Whatever the outcome was, no
-/// record of the transaction is left, as after an abort.
+/// batch. librdkafka needs it, because its position advances only over records. ABORT is right whatever the
+/// real outcome was, because no record of the transaction is left.
 fn expired_marker(header: &BatchHeader) -> Option<Bytes> {
     let is_expired_marker = header.is_control() && header.count == 0;
     if !is_expired_marker {

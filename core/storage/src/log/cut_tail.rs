@@ -6,7 +6,7 @@
 //! committed records, because a partition is no longer marked as uncleanly elected once another follower has
 //! joined.
 //!
-//! So every tail is saved. One that shows no sign of having been committed is *unconfirmed*, and expires:
+//! So every tail is saved. A tail that shows no sign of having been committed is *unconfirmed*, and expires:
 //!
 //! | The cut | Files | Deleted by |
 //! |---|---|---|
@@ -95,8 +95,8 @@ impl Log {
         {
             // The batches are still in the log, and a later attempt makes its own copies.
             self.remove_copies(&plan);
-            // The copies may have taken the space that the truncation needs, and those of a later attempt
-            // would do so again. So retry now, without them.
+            // The copies may have taken the space that the truncation needs, and a later attempt would fail
+            // in the same way. So retry now, without the copies.
             if lacks_space(error) && !plan.copies.is_empty() {
                 outcome = truncate(self);
             }

@@ -33,8 +33,8 @@ impl EpochFile {
     }
 }
 
-/// The epoch history of one moment, to be written to its file. Run it without the log's lock; several may be
-/// in flight.
+/// A snapshot of the epoch history, to be written to its file. Run it without the log's lock. Several
+/// checkpoints may be in flight at once.
 #[derive(Debug)]
 pub struct EpochCheckpoint {
     disk: Arc<dyn Disk>,
@@ -101,7 +101,7 @@ impl Log {
         }
     }
 
-    /// Whether the file has the history as it is now.
+    /// Whether `leader-epoch-checkpoint` is up to date with the history in memory.
     pub fn epoch_checkpoint_is_current(&self) -> bool {
         self.epoch_file.is_current()
     }

@@ -50,8 +50,8 @@ pub(super) fn find_wrong_epoch(segment: &Segment, scans: &[Scanned]) -> Result<O
     Ok(Some(if before_is_wrong { before.offset } else { after.offset }))
 }
 
-/// Recovers the history, and returns it with whether it differs from the checkpoint. If the checkpoint is
-/// unusable or contradicts the batches, the history is rebuilt from them and the report says why.
+/// Returns the recovered history, and true if it differs from the checkpoint. If the checkpoint is unusable
+/// or contradicts the batches, the history is rebuilt from the batches and `report` says why.
 ///
 /// Below the offset `synced`, the checkpoint must match the batches. Above it, the checkpoint is unreliable,
 /// because it may have been written before or after a truncation. So from the segment with the index

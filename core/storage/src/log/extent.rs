@@ -34,8 +34,8 @@ pub(super) struct Extent {
     /// markers that committed them, lie below this offset or below `compacted_below`. Truncating below either
     /// may therefore lose a key altogether.
     ///
-    /// It is taken from the high watermark, when a follower fetches compacted data or when a compaction round
-    /// relies on transaction markers above the range that it compacts.
+    /// This offset is taken from the high watermark when a follower fetches compacted data or when a
+    /// compaction round relies on transaction markers above the range that it compacts.
     pub(super) superseding_below: Offset,
     pub(super) cleaned: Cleaned,
 }
@@ -108,7 +108,7 @@ impl Extent {
     }
 }
 
-/// Renames an empty file whose name is its data, or creates it if there is no old one.
+/// Renames an empty file that stores its data in its name. Creates `new` if there is no `old` file.
 pub(super) fn rename_or_create(disk: &dyn Disk, old: Option<&Path>, new: &Path) -> Result<(), LogError> {
     if let Some(old) = old {
         match disk.rename(old, new) {
@@ -166,7 +166,7 @@ impl Log {
         let Some(old) = self.extent else { return Ok(()) };
         let may_have_gaps = self.dir.gaps_until() > self.first_segment();
         if may_have_gaps {
-            // The old record stays, so the caller must not delete segments that it requires.
+            // The old extent file stays, so the caller must not delete the segments that it covers.
             return if first > self.first_segment() { Err(error) } else { Ok(()) };
         }
 

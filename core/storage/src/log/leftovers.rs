@@ -43,7 +43,7 @@ use crate::error::{At, DiskOp, LogError, unless_damaged};
 use crate::guarded_dir::GuardedDir;
 use crate::segment::Segment;
 
-/// The files that opening a log has taken out of it, because the log had deleted them before.
+/// The leftovers that were found when a log was opened, and what became of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leftovers {
     /// The `*.torn` files that the segments have become.
@@ -262,7 +262,8 @@ impl Listing {
         }
 
         // Retention renames the extent file before it deletes segments. If the lower segments lead up to
-        // `first` without a gap, it may just have been interrupted in between, so they stay in the log.
+        // `first` without a gap, retention may just have been interrupted between those steps, so the
+        // segments stay in the log.
         let up_to_first = checkpoints.chain(&self.segments[..=count])?;
         Ok(if up_to_first.chained == count { 0 } else { count })
     }
@@ -292,13 +293,13 @@ impl Listing {
 
 impl Checkpoints<'_> {
     /// Whether the oldest segment may begin at `offset`. The epoch history begins at the log start, so the
-    /// log has deleted nothing above its first entry.
+    /// oldest segment cannot begin above the history's first entry.
     fn may_begin_at(&self, offset: Offset) -> bool {
         self.epochs.entries().first().is_none_or(|first| offset <= first.start)
     }
 
     /// Whether the epoch history begins at a batch of one of these segments, in that batch's epoch. If all
-    /// records were deleted, it begins at the end of the last.
+    /// records were deleted, the history begins at the end of the last segment instead.
     fn epochs_begin_in(&self, segments: &[Arc<Segment>]) -> Result<bool, LogError> {
         let Some(first) = self.epochs.entries().first() else { return Ok(false) };
         let Some(segment) = segments.iter().rfind(|segment| segment.base <= first.start) else {
@@ -310,8 +311,8 @@ impl Checkpoints<'_> {
         }
     }
 
-    /// Whether a start file with the offset `start` can belong to this log. One that is left from a deleted
-    /// topic of the same name would hide or erase the new topic's records.
+    /// Whether a start file with the offset `start` can belong to this log. A start file that is left from a
+    /// deleted topic of the same name would hide or erase the new topic's records.
     ///
     /// A start at or below the checkpointed one is always accepted. After a crash the checkpoints may be
     /// older than the start file, so a higher start is then checked only if the directory has other

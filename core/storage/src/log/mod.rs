@@ -133,8 +133,8 @@ pub struct Log {
     /// False once the directory is known to have no `*.unconfirmed.torn` file. Those hold batches that this
     /// replica truncated as a follower (`cut_tail.rs`).
     may_have_unconfirmed_tails: bool,
-    /// The number in the names of the newest such files and the time of their truncation, if it happened
-    /// since the log was opened.
+    /// The `N` of the newest `OFFSET.N.unconfirmed.torn` files, and the time of the truncation that made
+    /// them. `None` if no such truncation has happened since the log was opened.
     last_unconfirmed_cut: Option<(u64, WallMs)>,
     /// The offsets that the segments must cover, as recorded in the directory.
     extent: Option<Extent>,
@@ -215,12 +215,13 @@ impl Log {
     }
 
     /// Records that a client's batch was refused with a retriable error. An unknown producer may start at any
-    /// sequence, so its next pipelined batch would otherwise be accepted, and the retry be out of order.
+    /// sequence, so its next pipelined batch would otherwise be accepted ahead of the retry.
     pub fn batch_refused(&mut self, batch: &BatchHeader) {
         self.producers.batch_refused(batch);
     }
 
-    /// Like [`Log::batch_refused`], for a batch that waits for its transaction coordinator.
+    /// Like [`Log::batch_refused`], but takes only the batch's producer id, epoch and sequence. It also
+    /// serves for a batch that waits for its transaction coordinator.
     pub fn batch_delayed(&mut self, batch: ProducerStamp) {
         self.producers.batch_delayed(batch);
     }

@@ -47,8 +47,9 @@ impl Log {
     /// Opens the log in a directory, creating both if necessary.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if bytes below the recovery point are not what was written: the replica is
-    /// offline, nothing was changed. Otherwise a disk operation fails. An existing log opens on a full disk.
+    /// Returns [`LogError::Damaged`] if data below the recovery point is corrupt or missing.
+    /// `Log::open_damaged` can then read what is intact. Any other error comes from a disk operation. A full
+    /// disk does not keep an existing log from opening.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -97,8 +98,8 @@ impl Log {
             best_effort(create_if_missing(&**disk, dir))?;
         }
 
-        // Free the space that is still preallocated for closed segments. A roll does that, unless it was
-        // interrupted or made by an earlier release.
+        // Free the space that is still preallocated for closed segments. A roll normally frees it, but the
+        // roll may have been interrupted, or made by an earlier release.
         segments[..segments.len() - 1].iter().for_each(|segment| segment.log.release_ahead());
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
 
@@ -348,8 +349,8 @@ impl LogFiles {
             self.segments[first - 1].truncations.fetch_add(1, Ordering::AcqRel);
         }
 
-        // The check for missing segments is skipped if the log has no checkpoint at all. That lets an
-        // operator accept a loss by removing the checkpoints.
+        // The check for missing segments is skipped if the log has no checkpoint at all. That is how a log is
+        // opened after the operator has accepted a loss with an `accept-data-loss` file.
         let has_checkpoint = opening.recovery_point.is_some() || opening.high_watermark.is_some();
         if opening.clean || has_checkpoint {
             self.check_closed(first, opening.start_offset.unwrap_or(Offset::ZERO))?;
@@ -511,7 +512,8 @@ fn allow_gaps(
     Ok(())
 }
 
-/// Marks a segment as torn because it ends before the `next` begins. Below the recovery point that is damage.
+/// Marks a segment as torn because it ends before `next`, the base offset of the following segment. Below the
+/// recovery point that is damage.
 ///
 /// Kafka accepts such a gap, but only compaction leaves valid gaps, and compacted data is always synced.
 fn end_log_at_gap(

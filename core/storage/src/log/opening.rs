@@ -23,14 +23,15 @@ pub struct Opening {
     pub now: WallMs,
 }
 
-/// The contents of a partition directory without its leftovers, not yet checked.
+/// The files of a partition directory, not yet checked. Files that the log had deleted, but that a copy of
+/// the directory has kept, are left out (`leftovers.rs`).
 #[derive(Default)]
 pub(super) struct LogFiles {
     pub(super) segments: Vec<Arc<Segment>>,
     /// This many segments, from the first on, are known to end where the next begins.
     pub(super) chained: usize,
-    /// The offsets that the segments must cover, if the directory has an extent file.
+    /// The offsets that the segments must cover, if the directory has an extent file (`extent.rs`).
     pub(super) extent: Option<Extent>,
-    /// The log start offset, if the directory has a start file.
+    /// The log start offset, if the directory has a start file (`start_file.rs`).
     pub(super) saved_start: Option<Offset>,
 }

@@ -97,11 +97,11 @@ impl LogReader {
     /// and is empty at the log end.
     ///
     /// Every batch is checked: its CRC, its offsets and its leader epoch. A read stops before a damaged
-    /// batch, and fails only if that is its first.
+    /// batch, and fails only if its first batch is damaged.
     ///
     /// # Errors
-    /// [`LogError::OutOfRange`], [`LogError::Unreadable`], the disk's, and [`LogError::Truncated`] if the log
-    /// was truncated meanwhile.
+    /// Returns [`LogError::OutOfRange`] if `from` is outside the log, [`LogError::Unreadable`] for damage,
+    /// [`LogError::Truncated`] if the log was truncated meanwhile, or an I/O error.
     pub fn read(&self, from: Offset, limit: ReadLimit) -> Result<ReadRecords, LogError> {
         if from < self.start || from > self.end {
             return Err(LogError::OutOfRange { asked: from, start: self.start, end: self.end });
@@ -222,7 +222,7 @@ impl LogReader {
     }
 
     /// Whether a batch claims offsets of a later segment. Only compacted data needs this check: the CRC does
-    /// not cover the base offset, and there a damaged one can pass for a gap.
+    /// not cover the base offset, and in compacted data a corrupt base offset can pass for a gap.
     fn overlaps_next_segment(&self, segment: &Segment, header: &BatchHeader) -> bool {
         header.base_offset <= segment.dir.compacted_below()
             && segments_from(&self.segments, header.last_offset())[0].base > segment.base

@@ -46,7 +46,7 @@ impl LogReader {
     /// The size of the batches with these offsets, within the first one's segment. It may read a few headers.
     ///
     /// # Errors
-    /// [`LogError::Unreadable`] or the disk's.
+    /// Returns [`LogError::Unreadable`] for damage, or an I/O error.
     pub fn size_of(&self, offsets: Range<Offset>) -> Result<usize, LogError> {
         let segment = &segments_from(&self.segments, offsets.start)[0];
         let position_of = |offset| match segment.recent_position(offset) {
@@ -63,7 +63,7 @@ impl LogReader {
     /// examined.
     ///
     /// # Errors
-    /// [`LogError::Unreadable`] or the disk's.
+    /// Returns [`LogError::Unreadable`] for damage, or an I/O error.
     pub fn count_reads(&self, from: Offset, max_bytes: u64, max_segments: usize) -> Result<u64, LogError> {
         // Sample the first batches: the segment and the size of each.
         let mut batches = Vec::new();

@@ -68,12 +68,12 @@ impl fmt::Display for TornTail {
 /// The findings and repairs from opening a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Whether the directory was trusted.
+    /// Whether the last shutdown was clean.
     pub clean: bool,
     /// First offset that may be read.
     pub log_start: Option<Offset>,
     pub log_end: Option<Offset>,
-    /// The checkpointed high watermark, clamped into the log.
+    /// The high watermark with which the replica starts. See `Log::initial_high_watermark`.
     pub high_watermark: Option<Offset>,
     /// Segments whose batches were all verified.
     pub scanned_segments: usize,

@@ -15,7 +15,7 @@ use crate::segment::names::{SegmentFile, deleted};
 const SEGMENT_FILES: [SegmentFile; 4] =
     [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log];
 
-/// The new names of the files that leave a log but are kept, by their old names.
+/// Maps the old path to the new path for each file that leaves a log but is kept.
 pub(super) type NewNames = BTreeMap<PathBuf, PathBuf>;
 
 /// Renamed files to delete after `file.delete.delay.ms`. Any that remain are deleted at the next startup.
@@ -76,8 +76,8 @@ impl Removal {
 }
 
 /// Marks segments as no longer part of the log, renames `files` for removal, and then runs `commit`, the step
-/// that cannot be undone. `commit` is told whether any of the files existed. If resources are lacking, the
-/// renames and the marks are undone.
+/// that cannot be undone. `commit` is told whether any of the files existed. If a step fails for lack of
+/// space or file descriptors, the renames and the marks are undone.
 pub(super) fn retire(
     segments: &[Arc<Segment>],
     files: &[PathBuf],

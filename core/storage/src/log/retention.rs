@@ -102,8 +102,8 @@ impl Log {
         })
     }
 
-    /// Like [`Log::retain`], but whatever the settings are, and only for segments that have no record at or
-    /// above the log start. That includes the active one.
+    /// Like [`Log::retain`], but ignores the retention settings. It deletes only the segments that have no
+    /// record at or above the log start, which may include the active segment.
     ///
     /// # Errors
     /// As [`Log::retain`].
@@ -220,8 +220,8 @@ impl Log {
     }
 
     /// Deletes one group of the segments that are `due`. A segment can be deleted only if a durable producer
-    /// snapshot follows it, since its batches can no longer be replayed. If that leaves a part of the group,
-    /// the result asks the caller to sync a snapshot first.
+    /// snapshot follows it, since its batches can no longer be replayed. If some segments of the group must
+    /// stay for that reason, the result tells the caller to sync a snapshot first.
     fn delete_group(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
         let has_next_group = due.len() > self.group_size();
         due.truncate(self.group_size());
@@ -244,8 +244,8 @@ impl Log {
         Ok(if lacks_resources { retained } else { Retained { remainder, ..retained } })
     }
 
-    /// Rolls a new segment if the active one is `due` too. If resources are lacking for that, the active
-    /// segment is taken off the list, or the call fails if no other segment is due.
+    /// Rolls a new segment if the active one is `due` too. If the roll fails for lack of space or file
+    /// descriptors, the active segment is taken off the list, or the call fails if no other segment is due.
     fn keep_an_active_segment(&mut self, due: &mut Vec<DeletedSegment>, now: WallMs) -> Result<(), LogError> {
         if due.len() == self.segments.len() {
             match self.roll(self.end, now) {
@@ -256,14 +256,15 @@ impl Log {
         Ok(())
     }
 
-    /// Deletes the oldest segments, which `due` lists, and advances the log start. If resources are lacking
-    /// it may delete fewer.
+    /// Deletes the oldest segments, which `due` lists, and advances the log start. For lack of space or file
+    /// descriptors, it may delete fewer.
     fn delete(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
         if due.is_empty() {
             return Ok(Retained::default());
         }
 
-        // Save first what a restart needs: the producer state, and that these segments are not lost data.
+        // First save the producer state. Also record the new first segment, so that a restart does not take
+        // the deleted segments for lost data.
         self.preserve_producers(due.len(), now)?;
         self.save_first_segment(self.segments[due.len()].base)?;
 

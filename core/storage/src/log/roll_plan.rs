@@ -65,8 +65,8 @@ impl ActiveSegment {
         }
     }
 
-    /// The age of the segment when this batch arrives. It goes by the records' timestamps, which are the same
-    /// on every replica, and by the clock only if one is missing.
+    /// The age of the segment when this batch arrives. The age is computed from the records' timestamps,
+    /// which are the same on every replica. The clock is used only if a timestamp is missing.
     #[inline]
     fn age_ms(&self, header: &BatchHeader, now: WallMs) -> i64 {
         match self.first_timestamp.zip(timestamp(header)) {
@@ -96,7 +96,7 @@ pub(super) struct Write {
 #[derive(Debug)]
 pub(super) struct RollPlan {
     now: WallMs,
-    /// Batches from this time on are within `segment.ms` of the append's latest.
+    /// The append's latest timestamp minus `segment.ms`. Batches from this time on are called *recent*.
     recent_from: WallMs,
     /// How many rolls of this append were for a reason that can be put off.
     rolls_by_age_or_index: usize,

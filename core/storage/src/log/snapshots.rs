@@ -5,8 +5,8 @@
 //! pipelined requests, so any of a producer's last five batches, its *window*, may be retried. A second file,
 //! `N.window`, holds those.
 //!
-//! A snapshot is written at the base of each new segment, and at the log end on shutdown. One whose offset is
-//! not the base of a segment is called *stray*, and is removed when a later snapshot is written.
+//! A snapshot is written at the base of each new segment, and at the log end on shutdown. A snapshot whose
+//! offset is not the base of a segment is called *stray*, and is removed when a later snapshot is written.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -112,8 +112,8 @@ impl Log {
         self.segments.binary_search_by_key(&offset, |segment| segment.base).is_err()
     }
 
-    /// Saves the current state under `offset`, and removes older snapshots that belong to no segment. Skipped
-    /// if resources are lacking: the state can be replayed from the batches.
+    /// Saves the current state under `offset`, and removes older snapshots that belong to no segment. A lack
+    /// of space or file descriptors is ignored, because the state can be replayed from the batches.
     pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
         // Makes the next sync of the log include the directory.
         self.names_changed += 1;
@@ -170,8 +170,8 @@ impl Log {
         self.save_pending_snapshot()
     }
 
-    /// Durably writes the state that [`Log::preserve_producers`] holds in memory. If resources are lacking,
-    /// it stays pending.
+    /// Durably writes the state that [`Log::preserve_producers`] holds in memory. The state stays pending if
+    /// space or file descriptors are lacking.
     pub(super) fn save_pending_snapshot(&mut self) -> Result<(), LogError> {
         if let Some(PendingSnapshot { offset, producers }) = &self.pending_snapshot
             && best_effort(self.write_producers(producers, *offset, Durability::Synced))?.is_some()

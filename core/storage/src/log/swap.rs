@@ -59,7 +59,7 @@ impl Log {
             files.extend(SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, segment.base)));
         }
 
-        // Once the `.swap` file exists, the next start finishes the replacement after a crash.
+        // If the process crashes once the `.swap` file exists, the next start finishes the replacement.
         let swap = swap_path(&self.dir, copy.base, SegmentFile::Log);
         self.names_changed += 1;
         self.disk.rename(temporary, &swap).at(DiskOp::Rename, temporary)?;

@@ -4,14 +4,12 @@
 //! under the log's lock, [`SyncPlan::run`] syncs them without it, and [`Log::synced`] advances the recovery
 //! point.
 //!
-//! [`Log::epoch_checkpoint`] likewise returns work to run without the lock. A plan that was made before a
-//! truncation does not raise the recovery point, because the offsets that it synced may hold other records by
-//! then.
+//! [`Log::epoch_checkpoint`] likewise returns work to run without the lock.
 //!
 //! In the following cases, a sync does run under the lock:
 //!
-//! - For `flush.messages`, a follower syncs inside the append, and a leader when it steps down. At other
-//!   times a leader syncs several appends together without the lock, and only the directory under it.
+//! - For `flush.messages`, a follower syncs right after its append, and a leader when it steps down. At other
+//!   times a leader syncs only the directory under the lock, and syncs its appends together without the lock.
 //! - A truncation is made durable at once. Otherwise a crash could bring records back, or look like data
 //!   loss.
 //! - A follower syncs the directory before it appends compacted batches, so that the extent file, which
@@ -138,8 +136,8 @@ impl Log {
         kinds.map(|kind| Step::File(kind.path(&self.dir, offset)))
     }
 
-    /// Advances the recovery point after a sync. It stays if the log was truncated since the plan was made,
-    /// because the synced offsets may then hold other records.
+    /// Advances the recovery point after a sync. The recovery point does not move if the log was truncated
+    /// since the plan was made, because the synced offsets may then hold other records.
     pub fn synced(&mut self, synced: Synced) {
         self.names_durable = self.names_durable.max(synced.names);
         if synced.generation != self.generation.load(Ordering::Acquire) {

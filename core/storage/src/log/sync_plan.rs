@@ -115,8 +115,8 @@ impl SyncPlan {
     /// Performs the syncs.
     ///
     /// # Errors
-    /// [`LogError::Deleted`] if nothing is left to sync. After resource exhaustion the plan can be run again.
-    /// Any other disk error is final: the dirty pages may be gone, and the next sync would report success.
+    /// [`LogError::Deleted`] if the log was deleted. After resource exhaustion the plan can be run again. Any
+    /// other disk error is final: the dirty pages may be gone, and the next sync would report success.
     pub fn run(&self) -> Result<Synced, LogError> {
         let mut progress = self.initial_progress();
         self.exclusively(|| {

@@ -17,7 +17,7 @@ use crate::log::transactions::aborted_within;
 use crate::log::{Cleaned, Log, LogReader};
 use crate::segment::Segment;
 
-/// On a full disk, a smaller active segment is not worth a roll.
+/// On a full disk, the active segment is rolled for compaction only if it has at least this size.
 const URGENT_SEGMENT_BYTES: u64 = 4096;
 /// On a full disk, a round is due above this dirty ratio even if the topic's minimum is higher.
 const URGENT_DIRTY_RATIO: f64 = 0.05;
@@ -98,7 +98,8 @@ impl Log {
         self.dir.compacted_below()
     }
 
-    /// Whether truncating to `to` may discard a record whose predecessors compaction has removed.
+    /// Whether truncating to `to` may discard a record after compaction has removed the older values of its
+    /// key. The key would then be lost altogether.
     pub fn truncation_loses_keys(&self, to: Offset, high_watermark: Offset) -> bool {
         let compacted = self.compacted_below();
         let has_compacted_data = self.start < compacted;
@@ -179,8 +180,8 @@ impl Candidate {
         self.latest_time = latest;
     }
 
-    /// Makes the round free as much as it can, for a full disk. It is due at a low dirty ratio, and also
-    /// compacts the records around an open transaction, which needs space to end.
+    /// Makes the round free as much as it can, for a full disk. The round is then due at a low dirty ratio.
+    /// It also compacts the records around an open transaction, because ending that transaction needs space.
     ///
     /// Until that transaction ends, a `read_committed` consumer may miss a key whose latest record lies after
     /// the transaction's start. Only internal topics are urgent, and their coordinators read everything.

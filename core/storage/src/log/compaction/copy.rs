@@ -44,7 +44,7 @@ struct Contents {
     rewritten: bool,
 }
 
-/// A compacted segment in the making, which will replace one or more sources.
+/// A compacted segment that is being written, and will replace one or more sources.
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
     /// The number of segments that are completely copied.
@@ -107,7 +107,7 @@ impl SegmentCopy {
         self.sources == 1 && !self.changes_records() && self.size() + last_header == first.size()
     }
 
-    /// Adds what is left of a batch. One without records is left out, unless `keep_header` is set.
+    /// Adds what is left of a batch. A batch without records is left out, unless `keep_header` is set.
     pub(super) fn add(&mut self, header: &BatchHeader, bytes: &[u8], filtered: Filtered, keep_header: bool) {
         match filtered {
             Filtered::Unchanged => self.push(header, bytes),
@@ -172,7 +172,7 @@ impl SegmentCopy {
         self.complete.clone_from(&self.contents);
     }
 
-    /// Whether `bytes` more stay within `segment.bytes`, beside the empty batch that may end the copy.
+    /// Whether `bytes` more fit in `segment.bytes`, leaving space for the empty batch that may end the copy.
     fn has_space_for(&self, bytes: u64) -> bool {
         self.contents.size + bytes + HEADER_BYTES as u64 <= u64::from(self.config.segment_bytes)
     }
@@ -191,7 +191,7 @@ impl SegmentCopy {
         }
 
         // Retention goes by a segment's newest record, so repeated merging would keep old records for ever.
-        // With this check, merging delays retention by at most the smaller of the two settings.
+        // This check limits the delay to the smaller of `retention.ms` and `segment.ms`.
         if self.config.delete
             && let Some(retention_ms) = self.config.retention_ms
             && let Some(first) = self.contents.first_timestamp

@@ -15,7 +15,7 @@ pub enum CompactionError {
     /// Truncation, deletion or a change of settings interfered. A new round can start.
     #[error("the log or its settings changed during compaction")]
     Interrupted,
-    /// A batch with a valid checksum cannot be processed. Every replica has the same one.
+    /// A batch with a valid checksum cannot be processed. Every replica has the same batch.
     #[error("cannot compact the batch at offset {0}: {1}")]
     Batch(Offset, FilterError),
     /// Delete horizons or weaker compression make a segment too large for its index.

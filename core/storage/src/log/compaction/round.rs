@@ -53,8 +53,8 @@ pub struct RoundStats {
 enum Phase {
     /// Mapping the keys of the dirty records.
     Map,
-    /// Waiting for the log to record in its extent file up to where records may be removed. Without that, the
-    /// gaps would count as damage.
+    /// Waiting for the log to record the offset below which records may be removed (`../extent.rs`). Without
+    /// that, the gaps would count as damage.
     AllowGaps,
     /// About to copy the next segments.
     Start,
@@ -64,7 +64,7 @@ enum Phase {
     Copy(Box<SegmentCopy>, Place),
     /// Waiting for the log to replace this many segments with their copy.
     Swap(usize, Arc<Segment>),
-    /// Deleting the files that the swap replaced.
+    /// Deleting the files of the segments that the swap replaced. The fields are those of `Swap`.
     Release(usize, Arc<Segment>),
     /// Waiting for the log to record the first dirty offset.
     Finish,
@@ -96,7 +96,8 @@ struct DiskFull {
 }
 
 /// A compaction round. Call [`Round::work`] without the log's lock, and [`Log::advance_round`] whenever
-/// [`Round::needs_log`]. It can be dropped at any point, and must be after an error. A log may have only one.
+/// [`Round::needs_log`]. A round can be dropped at any point, and must be dropped after an error. A log may
+/// have only one round at a time.
 #[derive(Debug)]
 pub struct Round {
     disk: Arc<dyn Disk>,
@@ -133,8 +134,8 @@ impl Log {
             sources: backlog.sources.into(),
             first_segment: self.first_segment(),
             no_space: None,
-            // A round that only removes expired tombstones skips the mapping. It would give more tombstones a
-            // delete horizon, and each horizon triggers another round.
+            // A round that only removes expired tombstones skips the mapping. Mapping would give more
+            // tombstones a delete horizon, and each horizon triggers another round.
             phase: if backlog.expiry_only { Phase::AllowGaps } else { Phase::Map },
             replaced: Removal::default(),
             stats: RoundStats::default(),

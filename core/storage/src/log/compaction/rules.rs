@@ -49,7 +49,7 @@ pub(super) struct Rules {
     recovery_point: Offset,
     /// Delete horizons up to this time have passed.
     now: WallMs,
-    /// The delete horizon for the tombstones that this round sees first.
+    /// The delete horizon that this round gives to tombstones that have none yet.
     new_horizon: WallMs,
     /// The *window* of each active producer: the last offsets of its newest committed batches, at most
     /// [`WINDOW`]. The headers of these batches must stay, so that a retry can be recognised.
@@ -104,8 +104,8 @@ impl Rules {
 
     /// Maps the keys of a dirty batch. Returns false if the map fills up first.
     pub(super) fn map(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<bool, FilterError> {
-        // Add the batch to its producer's window. The producer state may have dropped it in favour of
-        // uncommitted batches, but it is needed again if those are truncated.
+        // Add the batch to its producer's window. The producer state may have dropped the batch to make space
+        // for uncommitted ones, but needs it again if those are truncated.
         if !header.is_control()
             && let Some(window) = header.producer_id.and_then(|id| self.windows.get_mut(&id))
         {
@@ -190,7 +190,7 @@ impl Rules {
 
     /// Whether this is the last committed record. It is never removed, just as in Kafka, where it lies in the
     /// active segment. librdkafka, KafkaJS and kafka-go advance their position only over records, so without
-    /// it their consumers would never reach the log end.
+    /// this record their consumers would never reach the log end.
     ///
     /// A transaction marker is exempt: if it has expired, a consumer's read substitutes another
     /// (`consumer_read.rs`).

@@ -77,8 +77,8 @@ impl Transactions {
         next.is_some_and(|((id, _), first)| *id == producer && *first <= batch.base_offset)
     }
 
-    /// Tracks which markers end a transaction that still has records. It must see every batch from the log
-    /// start on, as it was before the round.
+    /// Tracks which markers end a transaction that still has records. Call it for every batch from the log
+    /// start on, with the batch as it was before the round.
     pub(super) fn observe(&mut self, batch: &BatchHeader) {
         let Some(producer) = batch.producer_id else { return };
         if !batch.is_transactional() || batch.count == 0 || batch.base_offset < self.observed_end {
