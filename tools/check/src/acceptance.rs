@@ -1,4 +1,4 @@
-//! The syntax of `--accept`. `accepted.rs` applies its entries to a report.
+//! Parses `--accept`, which excuses a known mistake of the application. `accepted.rs` applies it to a report.
 
 use std::fmt;
 use std::str::FromStr;

@@ -126,8 +126,7 @@ impl Aim<'_> {
         }
     }
 
-    /// The topics that the application both writes and consumes, limited to those where `is_selected` accepts
-    /// every consuming group.
+    /// The topics that the application writes and consumes, and whose groups all pass `is_selected`.
     fn inner_topics(&self, is_selected: impl Fn(&String, &Group) -> bool) -> Vec<Option<Target>> {
         let targets = self.targets();
         let topics = targets
@@ -195,8 +194,7 @@ impl Aim<'_> {
         !self.targets().has_share_group()
     }
 
-    /// Returns the follow-up runs at the same target, after the run of `step` has passed with the observation
-    /// `passed`.
+    /// Returns the follow-up runs for a `step` whose run has passed. `passed` is that run's observation.
     ///
     /// A step that already has an interruption gets no follow-ups, and one with a duration or a delay gets at
     /// most the kill. This keeps follow-ups from generating each other without end.
@@ -269,8 +267,8 @@ impl Aim<'_> {
         run.instances.len() == 1 && run.profile.targets.written.keys().all(is_usual)
     }
 
-    /// Validates the value of `--schedule` against the baseline's targets. If a fault has only one possible
-    /// target, the user may omit it, and it is filled in here.
+    /// Validates the value of `--schedule` against the baseline's targets. Fills in an omitted target if the
+    /// fault has only one possible target.
     pub(crate) fn resolve(&self, schedule: &Schedule) -> Result<Schedule, Error> {
         let mut schedule = schedule.clone();
         for step in &mut schedule.steps {

@@ -1,4 +1,4 @@
-//! What the parts of one trial share.
+//! The shared state of one trial, which is one run of the application on its own cluster.
 
 use std::cell::{Ref, RefCell, RefMut};
 
@@ -53,7 +53,7 @@ impl<'a> Context<'a> {
         self.clock.wall().0.unsigned_abs()
     }
 
-    /// Puts a step on the timeline and into the application's output.
+    /// Adds a note to the timeline of the lab's recording, and to the application's log.
     pub(crate) fn note(&self, text: &str) {
         self.cluster.lab.note(text);
         self.launcher.log.note(text);

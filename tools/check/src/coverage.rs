@@ -97,7 +97,7 @@ impl Coverage {
         untested
     }
 
-    /// Returns why no fault has reached the target, and what would test it.
+    /// Returns why no fault has reached the target, and the flag or action that would test it.
     fn why_not_hit(
         &self,
         target: &Target,

@@ -10,7 +10,7 @@ pub(crate) enum Error {
     /// The application or the fault did not do what the scenario needs.
     #[error("{0}")]
     Inconclusive(String),
-    /// The application did not get as far as its first output.
+    /// The application produced no output after its start.
     #[error("{0}")]
     NoOutput(String),
     /// The command of `--repair` failed.

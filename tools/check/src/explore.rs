@@ -1,4 +1,4 @@
-//! Draws schedules from the faults and targets of the scenarios. The same seed and targets give the same ones.
+//! Draws random schedules of faults for `--explore`. The same seed and targets give the same schedules.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl<'a> Explorer<'a> {
 
     /// Draws a fault with its target, and then its delay, duration and interruption.
     fn draw_step(&mut self) -> Option<Step> {
-        // A fault has as many variants as there are ways to interrupt it.
+        // Weight each fault by its variants: one without an interruption, and one for each interruption.
         let variants = |step: &Step| 1 + step.fault.interruptions().len();
         let mut step = self.choices.choose_weighted(&mut self.rng, variants).ok()?.clone();
 

@@ -41,7 +41,7 @@ pub(crate) enum Flow {
     Fast,
 }
 
-/// A record that has its number, and is not fed yet.
+/// A record that has been numbered and encoded, but not fed yet.
 pub(crate) struct Input {
     pub(crate) number: u32,
     key: Bytes,
@@ -72,7 +72,7 @@ pub(crate) struct Feeder<'a> {
     pub(crate) last_refusal: RefCell<Option<String>>,
     /// Locked while a round is being fed.
     feeding: Mutex<()>,
-    /// Ends the feeds that wait for a response.
+    /// Cancels the feeds of `--feed` that still wait for a response.
     abandoned: Notify,
 }
 
@@ -95,7 +95,7 @@ impl<'a> Feeder<'a> {
         self.flow.set(Flow::Steady);
     }
 
-    /// Stops feeding, and returns when every record so far has its outcome.
+    /// Stops feeding, and waits until the round in progress has been fed.
     pub(crate) async fn pause(&self) {
         self.flow.set(Flow::Paused);
         drop(self.feeding.lock().await);
@@ -137,8 +137,8 @@ impl<'a> Feeder<'a> {
             }
 
             // Records that the application has skipped count as waiting until a later record of their
-            // partition has output. They could fill the window for ever, so an extra round is fed at growing
-            // intervals even when it is full.
+            // partition has output. They could fill the window for ever, so extra rounds are fed into a full
+            // window, at growing intervals.
             if self.context.records().waiting() >= window {
                 let is_extra_round_due = active_at
                     .is_some_and(|at| at.max(fed_at).elapsed() >= pace().trickle_interval(extra_rounds));

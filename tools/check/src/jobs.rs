@@ -1,6 +1,6 @@
-//! Limits how many clusters run at once, and gives a run whose cluster has failed a second attempt alone.
+//! Limits how many clusters run at once. A run whose cluster fails is repeated once, with no other running.
 //!
-//! The usual cause of such a failure is an overloaded machine. A verdict on the application is never repeated.
+//! The usual cause is an overloaded machine. A run that fails because of the application is never repeated.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -37,8 +37,8 @@ impl<'a> Jobs<'a> {
 }
 
 impl Job<'_> {
-    /// Calls `attempt`. If its cluster fails, calls it once more and alone, after all jobs that run or wait
-    /// by then.
+    /// Calls `attempt`. If its cluster fails, waits for all running and queued jobs, and then calls it once
+    /// more with no other job running.
     pub(crate) async fn run<T>(
         &mut self,
         attempt: impl AsyncFn() -> (ScenarioReport, T),
@@ -77,8 +77,8 @@ mod tests {
     use crate::error::Error;
     use crate::report::Status;
 
-    /// Runs each name with two jobs. Its attempts fail with its errors, and then hold. In the returned timeline,
-    /// `a(` is the start of an attempt and `)a` its end.
+    /// Performs the named runs, two at a time. A run fails once with each of its errors, and then passes. In
+    /// the returned timeline, `a(` is the start of an attempt and `)a` its end.
     async fn run(runs: Vec<(&'static str, Vec<Error>)>) -> (Vec<ScenarioReport>, String) {
         let jobs = Jobs::new(2, &|_, _| {});
         let timeline = RefCell::new(Vec::new());

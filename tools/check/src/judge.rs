@@ -34,12 +34,12 @@ pub(crate) struct Judge<'a> {
     notify: &'a dyn Fn(&str, &str),
     /// The outputs that each record has without a fault, for the default [`Layout`].
     pub(crate) reference: RefCell<Reference>,
-    /// Locked while a run extends the reference. The next run may then find that it needs no extension.
+    /// Locked while a run extends the reference. A run that waited for it may no longer need to.
     extending: tokio::sync::Mutex<()>,
     pub(crate) coverage: RefCell<Coverage>,
 }
 
-/// The report of a run in the making.
+/// The unfinished report of one run, with its log and recording.
 pub(crate) struct Row {
     started: Instant,
     pub(crate) report: ScenarioReport,
@@ -91,7 +91,7 @@ impl<'a> Judge<'a> {
             .await
     }
 
-    /// Runs the baseline, once more if the cluster fails. Returns the application's profile if it has passed.
+    /// Runs the baseline, with one retry if the cluster fails. Returns the profile if it passes.
     pub(crate) async fn baseline(&self, row: &mut Row) -> Option<Profile> {
         let mut result = Box::pin(self.run_twice(row)).await;
         if let Err(failure) = &result
@@ -156,6 +156,7 @@ impl<'a> Judge<'a> {
         profile.acknowledges_all = options.feed.is_some() && acknowledged == first.judged.len();
         profile.targets.keep_stable_names(&second.profile.targets, options);
         profile.pace.peak = profile.pace.peak.max(second.profile.pace.peak);
+
         let unused = options.outputs.iter().find(|it| !profile.written.contains(*it));
         let remarks = [
             unused.map(|topic| format!("nothing was written to {topic}, so no fault is aimed at it")),
@@ -213,7 +214,7 @@ impl<'a> Judge<'a> {
         let mut without_fault = Row::new(row.report.name, "");
         let extended = self.reference_for(&mut without_fault, step.fault, observation, profile).await;
 
-        // Without a reference, only a stuck application and its order can be judged.
+        // Without a reference, losses and duplicates cannot be judged, but stalls and reordering still can.
         let reference = extended.as_ref().cloned().unwrap_or_default();
         let report = &mut row.report;
         let evidence = Evidence { options, scenario: step.fault, observation, reference: &reference };
@@ -235,8 +236,8 @@ impl<'a> Judge<'a> {
         reference
     }
 
-    /// Returns a reference by which `observation` can be judged. If the known one is too short, it first runs
-    /// the scenario's input twice without its fault.
+    /// Returns a reference by which `observation` can be judged. If the current reference covers too few
+    /// records, it first runs the scenario's input twice without the fault.
     async fn reference_for(
         &self,
         row: &mut Row,

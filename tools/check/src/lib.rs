@@ -1,14 +1,15 @@
-//! Runs a user's application through aimed failures, and judges its output.
+//! Implements `minikafka check`, which runs a user's application through faults and judges its output.
 //!
 //! The baseline runs twice without a fault. It shows the application's `targets` (its topics, groups and
-//! transactional ids), how fast it works, and which outputs it makes of each record. Every later run follows a
-//! `schedule` of faults at those targets, and is compared with the baseline. `aim` has the fixed schedules of the
-//! scenarios, and `explore` draws others.
+//! transactional ids), how fast it works, and which outputs it makes of each record. Every later run follows
+//! a `schedule` of faults at those targets, and is compared with the baseline. `aim` chooses the fixed
+//! schedules of the scenarios, and `explore` draws random ones.
 //!
-//! Each run is a `Trial` on a cluster of its own. Its `feeder`, `reader` and `supervisor` run beside the `script` of
-//! each fault, which breaks something at a moment that it learns from the lab's request rules. After healing, the trial
-//! waits for the application to finish, and returns an `Observation`. `verdict` and `diagnosis` are pure functions
-//! of that, so their tests run on recorded ones.
+//! Each run is a `Trial` on a cluster of its own. Its `feeder`, `reader` and `supervisor` run beside the
+//! `script` of each fault. Scripts use the *lab* (`minikafka_lab_engine`), which breaks and heals the
+//! cluster, and whose request rules show when a fault has hit. After healing, the trial waits for the
+//! application to finish, and returns an `Observation`. `verdict` and `diagnosis` are pure functions of the
+//! observation, so their tests run on recorded observations.
 
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]

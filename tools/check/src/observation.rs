@@ -27,7 +27,7 @@ pub(crate) struct Observation {
     /// The records that the verdict covers: those from the end of the warm-up to shortly after the fault.
     pub(crate) judged: Range<u32>,
     pub(crate) layout: Layout,
-    /// The Unix time at which each batch of input was fed, by its first record.
+    /// The Unix time at which each batch of input was fed, keyed by the number of its first record.
     pub(crate) fed_ms: BTreeMap<u32, u64>,
     /// The offsets below which the application is done with its input.
     pub(crate) position: GroupOffsets,
@@ -51,7 +51,7 @@ pub(crate) struct Observation {
     pub(crate) pending_lines: u32,
     /// The records that the command of `--results` has printed at any time.
     pub(crate) ever_in_results: BTreeSet<u32>,
-    /// Whether a producer refused some of its feeds for all of `--drain` on the healed cluster.
+    /// Whether a producer application (`--feed`) kept refusing records for `--drain` on the healed cluster.
     pub(crate) keeps_refusing: bool,
     /// Whether an inner topic got another partition, so that any key may have moved.
     pub(crate) has_repartitioned: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Layout {
     pub(crate) partition_added_at: Option<u32>,
 }
 
-/// One start of the application, in Unix time. The stop at the end of a trial is not recorded.
+/// One start of the application. Times are Unix times. The stop at the end of a trial is not recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Instance {
     pub(crate) started_ms: u64,
@@ -109,7 +109,7 @@ pub(crate) struct Stall {
     pub(crate) until_ms: u64,
     /// How often the application has exited since the cluster was healed.
     pub(crate) crashes: u32,
-    /// Whether it had asked for no token since its last one expired.
+    /// Whether the application's last OAuth token had expired, and it had requested no new one.
     pub(crate) has_expired_token: bool,
     pub(crate) cured_by_restart: bool,
 }
@@ -120,11 +120,11 @@ pub(crate) enum Symptom {
     /// The application neither commits nor acknowledges.
     #[default]
     InputWaits,
-    /// Its group has stopped in this inner topic.
+    /// A group has stopped committing offsets of this inner topic.
     InnerTopicWaits(String),
-    /// It takes records, and none of them arrives.
+    /// The application commits or acknowledges new records, but none of them reaches the output.
     OutputEnded,
-    /// It gives up on all records that it would deliver without a fault.
+    /// The application makes only dead letters of records that it would deliver without a fault.
     OnlyDeadLetters,
 }
 

@@ -34,9 +34,9 @@ pub struct Options {
     pub command: Vec<String>,
     /// The topic that the application reads. Empty with `feed`.
     pub input: String,
-    /// The topics that it writes its results to.
+    /// The topics that the application writes its results to.
     pub outputs: Vec<String>,
-    /// The topics for records that it gives up on.
+    /// The topics for records that the application gives up on.
     pub dead_letters: Vec<String>,
     /// Further topics to create, with their numbers of partitions.
     pub other_topics: Vec<(String, i32)>,
@@ -50,19 +50,19 @@ pub struct Options {
     pub template: Template,
     /// Whether duplicates and aborted input break the guarantee.
     pub exactly_once: bool,
-    /// Whether reordered records break it.
+    /// Whether reordered records break the guarantee.
     pub ordered: bool,
     /// Whether the clusters are secured, and the application logs in with OAuth.
     pub oauth: bool,
     /// The scenarios after the baseline.
     pub scenarios: Vec<Scenario>,
-    /// How many of them run at once.
+    /// How many clusters run at once.
     pub jobs: usize,
     /// Varies the batches of the input and the moment of each fault.
     pub seed: u64,
     /// The limit on each wait for the application.
     pub timeout: Duration,
-    /// Receives the evidence of the scenarios that do not pass.
+    /// The directory for the logs and recordings of runs that do not pass or have warnings.
     pub report_dir: PathBuf,
     /// A URL or shell command that hands each record to a producer.
     pub feed: Option<String>,
@@ -74,7 +74,7 @@ pub struct Options {
     pub drain: Duration,
     /// How long an outage lasts.
     pub outage: Duration,
-    /// The number of records in a backlog. By default it follows the application's pace.
+    /// The number of records in a backlog. By default it depends on the application's speed.
     pub backlog: Option<u32>,
     pub destination: Option<Destination>,
     /// A shell command that turns the value of an input record into bytes.
@@ -91,7 +91,7 @@ pub struct Options {
     pub working_directory: Option<PathBuf>,
     /// A shell command that prints the ids which the application has stored and is still to send.
     pub pending: Option<String>,
-    /// For how long to draw schedules after the scenarios.
+    /// For how long to run random schedules of faults after the scenarios.
     pub explore: Option<Duration>,
     /// A schedule to run after the baseline.
     pub schedule: Option<Schedule>,

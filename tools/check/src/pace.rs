@@ -24,11 +24,11 @@ const MAX_TRICKLE_DOUBLINGS: u32 = 3;
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pace {
-    /// The most records that it has finished within one second.
+    /// The most records that the application has finished within one second.
     pub(crate) peak: u32,
     /// The longest time between two outputs while input waited.
     pub(crate) batch_time: Duration,
-    /// The input that it needed for its first output, if that was more than a few rounds.
+    /// The window that it needed for its first output, or 0 if it did not seem to wait for a full batch.
     pub(crate) batch_size: u32,
 }
 
@@ -58,7 +58,7 @@ impl Pace {
         (2 * self.batch_time).max(SECOND) * 2_u32.pow(earlier.min(MAX_TRICKLE_DOUBLINGS))
     }
 
-    /// The batch size to try on an application that has read for so long without any output.
+    /// The batch size to try on an application that has read for `silence` without any output, or 0.
     pub(crate) fn suspected_batch_size(silence: Duration) -> u32 {
         let Some(overdue) = silence.checked_sub(BATCH_SUSPECTED) else { return 0 };
         let doublings = overdue.div_duration_f64(DOUBLING_INTERVAL) as u32;

@@ -1,8 +1,9 @@
-//! Which brokers have which topics in one run.
+//! Assigns the replicas of each topic to the brokers, for one run.
 //!
-//! Broker 1 leads the written topics that the faults are aimed at. Everything else, the coordinators too, is on brokers
-//! 2 and 3 only. A held write blocks its connection, and this way it blocks nothing else: the application can still
-//! read, write its other outputs and commit, which is when it loses records.
+//! Broker 1 leads the written topics that the faults are aimed at. Everything else, the coordinators too, is
+//! on brokers 2 and 3 only. A write that a fault holds blocks its connection, but with this placement it
+//! blocks nothing else. The application can still read, write its other outputs and commit, which is how it
+//! can lose records.
 
 use std::collections::BTreeSet;
 

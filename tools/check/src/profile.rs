@@ -46,15 +46,15 @@ pub(crate) enum Tracking {
 pub(crate) struct Profile {
     pub(crate) tracking: Tracking,
     pub(crate) pace: Pace,
-    /// The outputs that it writes to.
+    /// The topics of `--output` that the application writes to.
     pub(crate) written: BTreeSet<String>,
     /// The `acks` values of those writes.
     pub(crate) acks: BTreeSet<i16>,
-    /// Whether all of them are idempotent.
+    /// Whether all those writes are idempotent.
     pub(crate) idempotent: bool,
-    /// Whether all of them are in transactions.
+    /// Whether there are such writes, and all are in transactions.
     pub(crate) transactional: bool,
-    /// Whether it commits offsets of the input with OffsetCommit, outside transactions.
+    /// Whether the application commits offsets of the input with OffsetCommit, outside transactions.
     pub(crate) plain_commits: bool,
     /// The longest time between two commits of a group.
     pub(crate) commit_interval: Duration,
@@ -62,7 +62,7 @@ pub(crate) struct Profile {
     pub(crate) longest_timeout: Duration,
     pub(crate) max_poll_interval: Option<Duration>,
     pub(crate) targets: Targets,
-    /// Whether it is a producer that has acknowledged every record of the baseline.
+    /// Whether the application is a producer (`--feed`) that has acknowledged every record of the baseline.
     pub(crate) acknowledges_all: bool,
 }
 

@@ -18,12 +18,12 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::wait::POLL_INTERVAL;
 
-/// The history keeps the lines of `--results` as partition 0 of this topic without a name.
+/// The history stores the lines of `--results` as partition 0 of a topic with this empty name.
 pub(crate) const RESULTS_TOPIC: &str = "";
 const MIN_RESULTS_INTERVAL: Duration = Duration::from_millis(150);
 const MAX_RESULTS_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RESULTS: usize = 4_000_000;
-/// How many ids the results may contain that this run has not fed, in addition to 1% of all results.
+/// The results may contain this many ids that this run has not fed, plus 1% of all results.
 const STRAY_IDS: usize = 2;
 /// The key of the record that marks the end of an output partition.
 const END: &str = "minikafka-check-end";
@@ -131,6 +131,7 @@ impl<'a> Reader<'a> {
         if numbers.is_empty() {
             self.anonymous_records.update(|count| count.saturating_add(1));
         }
+
         let key = record.key.as_deref().unwrap_or_default();
         let checksums =
             Checksums { key: crc32fast::hash(key), key_and_value: crc32fast::hash(&[key, &value].concat()) };
@@ -232,8 +233,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Appends a marker to each output partition. The reader gets it after everything that the application
-    /// wrote, and only when its transactions have ended.
+    /// Appends a marker to each output partition. The reader gets the marker after everything that the
+    /// application wrote, and only once the application's transactions have ended.
     pub(crate) async fn mark_ends(&self) -> Result<(), Error> {
         let producer = self.context.cluster.client.producer();
         let mut deliveries = Vec::new();

@@ -15,7 +15,7 @@ use crate::pace::Meter;
 pub(crate) struct Records {
     pub(crate) history: PipelineHistory,
     pub(crate) meter: Meter,
-    /// The Unix time at which each batch of input was fed, by its first record.
+    /// The Unix time at which each batch of input was fed, keyed by the number of its first record.
     pub(crate) fed_ms: BTreeMap<u32, u64>,
     /// The records that have appeared in any output.
     seen: BTreeSet<u32>,
@@ -41,7 +41,7 @@ impl Records {
         Self { is_filtered, ..Self::default() }
     }
 
-    /// Notes that the input has stored a record, which now waits for the application.
+    /// Notes that an input record was acknowledged, and now waits for the application.
     pub(crate) fn acknowledged(&mut self, number: u32, partition: i32, offset: Offset) {
         self.history.acknowledged(number, partition, offset);
         self.partitions.entry(partition).or_default().waiting.insert(number);
@@ -119,7 +119,7 @@ impl Records {
         offsets
     }
 
-    /// The offsets at which the next input goes.
+    /// The offset after the last acknowledged record, for each input partition.
     pub(crate) fn ends(&self) -> GroupOffsets {
         self.offsets_after(0..self.history.next_number())
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-/// The names of the rows that are no scenarios.
+/// The names of the report's rows that are not scenarios.
 pub(crate) const BASELINE: &str = "baseline";
 pub(crate) const EXPLORE: &str = "explore";
 pub(crate) const SCHEDULE: &str = "schedule";
@@ -19,7 +19,7 @@ pub enum Status {
     NotApplicable,
     /// The guarantee held.
     Held,
-    /// It was broken only by findings that the user has accepted. The entire check has then held.
+    /// The guarantee was broken only by findings that `--accept` excuses. The check as a whole then holds.
     Accepted,
     /// The baseline failed, input stayed uncommitted, or a fault missed.
     #[default]
@@ -53,7 +53,7 @@ pub struct Finding {
     pub mistake: &'static str,
     /// What happened to one record.
     pub evidence: String,
-    /// What fixes it, if there are no candidates.
+    /// The fix for the mistake, if `candidates` is empty.
     pub remedy: &'static str,
     /// The possible fixes, if the evidence does not prove one.
     pub candidates: &'static [&'static str],
@@ -74,7 +74,7 @@ pub struct AcceptedFinding {
 pub struct TargetReport {
     /// `topic`, `group` or `transactional-id`.
     pub kind: &'static str,
-    /// `*` if it differs from run to run.
+    /// The target's name, or `*` if that differs from run to run.
     pub name: String,
     pub faults: Vec<&'static str>,
 }
@@ -99,7 +99,7 @@ pub struct Untested {
     pub flag: &'static str,
 }
 
-/// The result of one run, or of a scenario, which has that of its worst run.
+/// The result of one run, or of a scenario. A scenario has the result of its worst run.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct ScenarioReport {
     /// The scenario's name, or `baseline`, `explore` or `schedule`.
@@ -134,7 +134,7 @@ pub struct ScenarioReport {
     pub findings: Vec<Finding>,
     /// For an inconclusive scenario: what the brokers saw of the application.
     pub activity: Option<String>,
-    /// For an inconclusive scenario: the end of the application's output.
+    /// For an inconclusive scenario or a failed baseline: the end of the application's output.
     pub output_tail: Vec<String>,
     /// The file that the web UI replays.
     pub recording: Option<PathBuf>,
@@ -146,14 +146,14 @@ pub struct ScenarioReport {
     pub warnings: Vec<Finding>,
     /// If the application is stuck or there are warnings: its output from the time of the fault.
     pub output_at_fault: Vec<String>,
-    /// The feeds of a producer that timed out or broke off. Their records may be in the output or not.
+    /// The records of `--feed` whose request timed out or broke off. They may or may not be in the output.
     pub unknown: u32,
     /// The records that lack output, and that the command of `--pending` lists.
     pub pending: usize,
     pub accepted: Vec<AcceptedFinding>,
     /// The faults of the run, as a value for `--schedule`.
     pub schedule: Option<String>,
-    /// If the run did not pass: the command that repeats it.
+    /// If the run did not pass or has warnings: the command that repeats it.
     pub repeat: Option<String>,
     /// All runs of a scenario.
     pub runs: Vec<ScenarioReport>,

@@ -1,4 +1,4 @@
-//! A report's form for a terminal.
+//! Formats a report as text for a terminal.
 
 use std::cmp::Reverse;
 use std::fmt;

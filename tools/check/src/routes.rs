@@ -12,10 +12,10 @@ use crate::profile::is_write;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Routes {
-    /// The topics that the application also writes in the baseline, without any fault.
+    /// The topics that the application writes in the baseline, the run without faults.
     pub(crate) usual: BTreeSet<String>,
-    /// The groups that consume each topic which the application writes for itself. A topic that is not in
-    /// `usual`, such as a retry topic, is listed only once its groups have committed up to its end.
+    /// For each topic that the application both writes and consumes, the groups that consume it. A topic that
+    /// is not in `usual`, such as a retry topic, is listed only once its groups have committed up to its end.
     pub(crate) consumed: BTreeMap<String, BTreeSet<String>>,
 }
 

@@ -1,4 +1,4 @@
-//! The order of a check: the baseline, then the scenarios or a given schedule, then the exploration.
+//! Runs a check: the baseline (without faults), then the scenarios or `--schedule`, then `--explore`.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -23,7 +23,7 @@ use crate::schedule::{Schedule, Step};
 use crate::untested::untested;
 use crate::verdict::overall;
 
-/// News from a running check.
+/// A progress event of a running check.
 #[derive(Debug, Clone, Copy)]
 pub enum Progress<'a> {
     /// A row of the report is complete.
@@ -153,7 +153,7 @@ impl Check<'_> {
     async fn scenarios(&self, aim: Aim<'_>) {
         use Scenario as S;
         let mut scenarios = self.options.scenarios.clone();
-        // The long ones start first, so that none runs alone at the end.
+        // The long scenarios start first, so that none runs alone at the end.
         if self.options.jobs > 1 {
             scenarios.sort_by_key(|it| {
                 Reverse(matches!(
@@ -175,7 +175,7 @@ impl Check<'_> {
         self.add_runs(Row::new(scenario.name(), scenario.summary()), runs);
     }
 
-    /// A scenario's first run at one target, and its follow-ups for as long as they pass.
+    /// Performs a scenario's first run at one target, and then its follow-up runs for as long as they pass.
     async fn runs_at_target(&self, first: Step, aim: Aim<'_>) -> Vec<ScenarioReport> {
         let mut job = self.jobs.acquire().await;
         let scenario = first.fault;
@@ -219,8 +219,8 @@ impl Check<'_> {
         self.add_runs(row(), runs);
     }
 
-    /// Starts schedules until the time is up, or one has failed.
-    /// A drawn fault that never hits the application does not make the check inconclusive.
+    /// Runs random schedules until `duration` has passed or a run is broken. A random fault that never hits
+    /// the application does not make the check inconclusive.
     async fn explore(&self, duration: Duration, aim: Aim<'_>) {
         let row = || Row::new(EXPLORE, "Combinations of faults, drawn from the seed");
         let deadline = Instant::now() + duration;

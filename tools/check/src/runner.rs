@@ -33,7 +33,7 @@ pub(crate) struct Runner<'a> {
     pub(crate) shared_ids: Cell<Option<RecordIds>>,
 }
 
-/// What a trial leaves for the user if it does not pass.
+/// The log and the recording of a trial, which are saved if it does not pass or has warnings.
 #[derive(Default)]
 pub(crate) struct Traces {
     pub(crate) log: Log,
@@ -54,8 +54,7 @@ fn is_taken(files: &[PathBuf; 3]) -> bool {
     files.iter().any(|path| path.exists())
 }
 
-/// Deletes the files that an earlier check has left for a row. They would pass for the evidence of this
-/// check.
+/// Deletes an earlier check's files for a row, which could be mistaken for the evidence of this check.
 pub(crate) fn remove_evidence(options: &Options, row: &str) {
     for path in evidence_files(options, row).take_while(is_taken).flatten() {
         let _ = std::fs::remove_file(path);

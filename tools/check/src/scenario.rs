@@ -1,4 +1,4 @@
-//! The names of the faults, each of which has a scenario. `script` performs them.
+//! Lists the scenarios, each of which tests one fault. The `script` module injects the faults.
 
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;

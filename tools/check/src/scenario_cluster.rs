@@ -1,4 +1,4 @@
-//! The cluster of one run, with its lab and its topics.
+//! The cluster of one run, with its topics and the *lab* that injects faults and records requests.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const LONG_TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// The broker settings that are applied on top of `FAST_TIMERS`.
 const SETTINGS: &[(&str, &str)] = &[
-    // Kafka's defaults, so that a busy machine adds no faults of its own. A kill is still detected at once.
+    // Kafka's default timeouts, so that a busy machine adds no faults. A kill is still detected at once.
     ("broker.session.timeout.ms", "9000"),
     ("replica.lag.time.max.ms", "30000"),
     ("default.replication.factor", "3"),
@@ -102,14 +102,14 @@ impl ScenarioCluster {
         builder(&self.cluster)
     }
 
-    /// Returns two ports for the application: the one after the Kafka port of broker 2, and of broker 3. The
-    /// cluster has reserved them, but does not use them.
+    /// Returns two ports for the application: the Kafka ports of brokers 2 and 3, each plus one. The cluster
+    /// has reserved them, but does not use them.
     pub(crate) fn free_ports(&self) -> [u16; 2] {
         let after = |id| self.cluster.node(id).ok().and_then(|it| it.kafka).expect("it is a broker") + 1;
         FOLLOWERS.map(after)
     }
 
-    /// Gives topics that the application has created itself the replicas of the [`Placement`].
+    /// Reassigns topics that the application has created itself to the brokers of the [`Placement`].
     pub(crate) async fn place(&self, topics: &[String], limit: Duration) -> Result<(), Error> {
         let mut moves = Vec::new();
         for topic in self.admin.describe_topics(topics).await? {

@@ -1,4 +1,4 @@
-//! The faults of one run, with their targets and moments, and their form as the value of `--schedule`.
+//! A *schedule* lists the faults of one run, with their targets and timing. `--schedule` has this syntax:
 //!
 //! ```text
 //! commit-failed:group=billing,outage:topic=out:after=300ms:for=4000ms:with=sigterm
@@ -32,11 +32,11 @@ pub(crate) struct Step {
     pub(crate) fault: Scenario,
     /// `None` for a fault of the entire cluster, the process or the destination.
     pub(crate) target: Option<Target>,
-    /// For `fallback-rejected`: the topic that gets what the target has refused.
+    /// For `fallback-rejected`: the topic that the application writes to after the target has failed.
     pub(crate) fallback: Option<String>,
-    /// How long the input flows first. Without it, the fault meets an idle application and its next records.
+    /// How long the input flows before the fault. With `None`, the application is idle when it begins.
     pub(crate) after: Option<Duration>,
-    /// How long the fault lasts after it has hit, if not as long as usual.
+    /// How long the fault lasts after it has hit. `None` selects the fault's default.
     pub(crate) duration: Option<Duration>,
     pub(crate) interruption: Option<Interruption>,
 }
@@ -49,7 +49,7 @@ pub(crate) enum Interruption {
     Sigterm,
     /// A rebalance. A kill follows if it makes the application commit more than it has stored.
     Rebalance,
-    /// The application is stopped before the fault, and started as soon as that has hit.
+    /// The application is stopped before the fault, and started again while the fault lasts.
     Start,
 }
 
@@ -137,7 +137,7 @@ impl Schedule {
         self.steps.iter().map(|step| step.fault)
     }
 
-    /// Its first `count` steps, but at least one.
+    /// Returns a schedule of the first `count` steps, but at least one.
     pub(crate) fn truncated(&self, count: usize) -> Self {
         Self { steps: self.steps[..count.max(1)].to_vec() }
     }

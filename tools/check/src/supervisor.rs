@@ -15,7 +15,7 @@ use crate::wait::POLL_INTERVAL;
 
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 const MAX_CRASH_BACKOFF: Duration = Duration::from_secs(2);
-/// After this many exits in a row, the application is considered to be in a crash loop.
+/// After this many exits while the check waits for progress, the application counts as crash-looping.
 pub(crate) const MAX_FAILED_STARTS: u32 = 3;
 /// The time between SIGTERM and SIGKILL if the application may still have records to flush. It is the default
 /// grace period of Kubernetes.
@@ -54,7 +54,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Takes control of the application, which is not restarted meanwhile.
+    /// Locks the application's processes. `run` does not restart the application while the guard is held.
     pub(crate) async fn lock(&self) -> MutexGuard<'_, Supervised> {
         self.supervised.lock().await
     }
@@ -96,8 +96,8 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Records that the running instance ends as `ending` says, and returns it for the caller to stop.
-    /// Dropping it kills it.
+    /// Records `ending` for the running instance, and returns its processes for the caller to stop. Dropping
+    /// the result kills them.
     pub(crate) fn end(&self, supervised: &mut Supervised, ending: Ending) -> Option<ProcessTree> {
         let mut process = supervised.process.take()?;
         self.context.note(&match (ending, process.status()) {
@@ -133,7 +133,7 @@ impl<'a> Supervisor<'a> {
             let supervised = &mut *self.lock().await;
             if !supervised.is_suspended && supervised.process.as_mut().and_then(ProcessTree::status).is_some()
             {
-                // Its last lines are still in the pipes, and belong before the note of its exit.
+                // Let the application's last lines reach the log before the note about its exit.
                 sleep(POLL_INTERVAL).await;
                 tokio::task::yield_now().await;
                 self.end(supervised, Ending::Exited);

@@ -18,7 +18,7 @@ const MAX_TRANSACTIONAL_IDS: usize = 3;
 pub(crate) struct Targets {
     /// The topics that the application writes to while it works.
     pub(crate) written: BTreeMap<String, Writes>,
-    /// The topics that no fault can hit: it writes them only at its start, or their names change.
+    /// The topics that no fault can hit: they are written only at start-up, or their names vary by run.
     pub(crate) written_once: BTreeSet<String>,
     pub(crate) read: BTreeSet<String>,
     pub(crate) groups: BTreeMap<String, Group>,
@@ -37,11 +37,11 @@ pub(crate) struct Writes {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Group {
-    /// The topics whose offsets it commits: the input, and those that the application writes itself.
+    /// The topics whose offsets the group commits: the input, and those that the application writes itself.
     pub(crate) topics: BTreeSet<String>,
-    /// The names of the requests with which it does so.
+    /// The names of the APIs with which it commits, such as `OffsetCommit`.
     commit_apis: BTreeSet<String>,
-    /// The transactions that carry its offsets.
+    /// The ids of the transactions that carry the group's offsets.
     pub(crate) transactional_ids: BTreeSet<String>,
     /// Whether the application joins it, instead of assigning partitions itself.
     pub(crate) has_members: bool,
@@ -103,7 +103,7 @@ impl Targets {
     }
 
     /// Removes the names that differ in `second`, another run of the same application. Faults select requests
-    /// by name, so they could never hit a name that is generated anew for each run.
+    /// by name, so they could never hit a name that is generated again for each run.
     ///
     /// Such topics move to `written_once`. Such groups are replaced with one entry named [`ANY`], copied from
     /// the one that commits the most topics. Transactional ids become [`ANY`] if they vary or form a pool.

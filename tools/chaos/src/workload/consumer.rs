@@ -70,8 +70,8 @@ async fn consume(topic: &TopicContext, client: &Client, id: u32, starts: &[(i32,
                     partition.position = record.offset.0 + 1;
                 }
             }
-            // Deleted records or an unclean election can explain the next two errors, so the consumer goes
-            // on. The history then decides whether records are missing.
+            // The next two errors are expected after records were deleted or an unclean election, so the
+            // consumer goes on. The history then decides whether records are missing.
             Err(Error::OffsetOutOfRange { partition, .. })
                 if topic.spec.is_trimmed() || topic.unclean_elections =>
             {

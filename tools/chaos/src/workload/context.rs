@@ -17,7 +17,7 @@ pub(super) struct TopicContext {
     pub(super) recorder: Arc<Mutex<Recorder>>,
     /// The partitions that these clients use. A partition that is added later gets clients of its own.
     pub(super) indexes: Range<i32>,
-    /// The positions of those partitions in the recorder.
+    /// The indexes of those partitions in `Recorder::partitions`.
     pub(super) slots: Range<usize>,
     /// Set when producers should send no more records.
     pub(super) draining: Arc<AtomicBool>,

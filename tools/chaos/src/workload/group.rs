@@ -36,7 +36,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(400);
 /// The range of the random time for which a member stays in its group.
 const LIFETIME_MS: std::ops::Range<u64> = 2_000..15_000;
 
-/// What the members of one group share: the place where they record their observations.
+/// Runs the members of one group, and adds what they observe to the group's history.
 #[derive(Clone)]
 pub(super) struct GroupContext {
     recorder: Arc<Mutex<Recorder>>,
@@ -125,7 +125,7 @@ impl GroupContext {
                 }
             }
             Err(error) => match error.kafka_code() {
-                // The group has moved on without this member.
+                // These errors are expected when a commit races with a rebalance.
                 Some(
                     ErrorCode::UnknownMemberId
                     | ErrorCode::IllegalGeneration

@@ -1,6 +1,6 @@
 //! The clients that run during the faults: producers, consumers and admin operations.
 //!
-//! Four groups (eager, cooperative, KIP-848 and share) read `archive` while their members come and go.
+//! Four groups (eager, cooperative, KIP-848 and share) read the topic `archive` as members come and go.
 
 mod consumer;
 mod context;
@@ -35,8 +35,8 @@ use crate::options::Options;
 use crate::recorder::{Partition, Recorder};
 use crate::topics::{ARCHIVE, TRANSACTIONAL, TopicSpec};
 
-/// The base settings of all clients. They retry quickly and practically forever, so only the recovery timeout
-/// decides when they are stuck.
+/// The base settings of all clients. They retry quickly and practically forever, so only
+/// `Options::recovery_timeout` decides when they are stuck.
 const CLIENT_SETTINGS: [(&str, &str); 10] = [
     ("allow.auto.create.topics", "false"),
     ("auto.offset.reset", "none"),
@@ -146,7 +146,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Starts the producers and consumers of some partitions. `archive` also gets a rereader and the groups.
+    /// Starts the clients of some partitions. `archive` also gets `consumer::reread` and the groups.
     fn start_clients(&self, topic: &TopicContext) -> Result<(), Error> {
         // The total rate is divided among all pairs of a producer and a partition of the initial topics.
         let streams = TopicSpec::initial().map(|spec| spec.assignment.len() * usize::from(spec.producers));

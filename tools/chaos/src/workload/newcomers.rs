@@ -17,7 +17,7 @@ use crate::health::Pending;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The new clients that start during an ordinary event, to check that the cluster serves them.
+/// The new clients of one event, and their progress.
 pub(crate) struct Newcomers<'a> {
     workload: &'a Workload<'a>,
     /// The topic's name, which is also the transactional id and the group id.
@@ -78,7 +78,7 @@ impl<'a> Newcomers<'a> {
         Err(Pending(format!("the new {what} {} is not served: {error}", self.name)))
     }
 
-    /// Requests once that the topic is deleted.
+    /// Sends one request to delete the topic, without retries.
     pub(crate) async fn delete_topic(&self) -> Result<(), Pending> {
         let admin = self.workload.client(&[])?.admin();
         let response = admin.delete_topics(std::slice::from_ref(&self.name)).await;
@@ -99,7 +99,7 @@ impl<'a> Newcomers<'a> {
         }
     }
 
-    /// Creates the topic with a replica on every broker, and leaves their order to the controller.
+    /// Creates the topic with a replica on every broker, and lets the controller order the replicas.
     async fn create_topic(&self, client: &Client) -> Result<(), Pending> {
         let brokers = self.workload.options.brokers().len() as i16;
         let request = [NewTopic::new(&self.name).partitions(1).replication_factor(brokers)];

@@ -26,7 +26,7 @@ struct Operator {
     /// How often the temporary topic has been replaced.
     temporary_generation: u32,
     temporary_partitions: i32,
-    /// The topic and the key of the config that was set last.
+    /// The topic and the key of the config that was set last. A topic of `None` is the cluster's default.
     changed: Option<(Option<&'static str>, &'static str)>,
 }
 
@@ -88,8 +88,8 @@ impl Workload<'_> {
                     .map(|it| it.allow_deletion(percent));
                 let Some(offset) = offset else { return Ok(()) };
 
-                // With `acks=1` or unclean elections, the log may have lost this offset. Otherwise the high
-                // watermark returns to it, so a retry succeeds.
+                // With `acks=1` or unclean elections, the log may have lost this offset for good. Otherwise
+                // the high watermark will reach the offset again, so a retry succeeds.
                 let may_be_lost = !self.options.acks_all || self.options.unclean_elections;
                 self.retry(async || match admin.delete_records(topic, 0, offset).await {
                     Err(error) if may_be_lost && error.kafka_code() == Some(ErrorCode::OffsetOutOfRange) => {
@@ -109,7 +109,7 @@ impl Workload<'_> {
                 self.configure(admin, topic, key, ConfigChange::Set(value.to_owned())).await;
             }
             Operation::OversizedConfig => {
-                // A broker may refuse it or close the connection. It only has to survive.
+                // The broker may refuse the request or close the connection, but must not crash.
                 let change = [("chaos.oversized".to_owned(), ConfigChange::Set("x".repeat(OVERSIZED_BYTES)))];
                 let _ = admin.alter_configs(&ConfigResource::ClusterDefault, &change, false).await;
             }
@@ -144,7 +144,7 @@ impl Workload<'_> {
         .await;
     }
 
-    /// Requests once that the first partition of a topic moves to these replicas.
+    /// Sends one request to reassign partition 0 of `topic` to `replicas`, without retries.
     pub(crate) async fn reassign(&self, admin: &Admin, topic: &str, replicas: &[i32]) -> Result<(), Pending> {
         let replicas = replicas.iter().copied().map(BrokerId).collect();
         let request = [((topic.to_owned(), PartitionIndex(0)), Some(replicas))];

@@ -28,7 +28,7 @@ struct Stream {
     pending: VecDeque<(RecordId, Delivery)>,
 }
 
-/// Writes `rate` records per second to each partition. Returns once the workload has drained.
+/// Writes `rate` records per second to each partition, until `draining` is set and no write is pending.
 pub(super) async fn run(topic: TopicContext, client: Client, producer_id: u16, rate: f64) {
     let producer = client.producer();
     let name: Arc<str> = topic.spec.name.as_str().into();

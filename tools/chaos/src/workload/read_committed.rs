@@ -104,9 +104,9 @@ impl CommittedReader {
 
     /// Reads all records and group offsets a last time, after the producers have exited.
     ///
-    /// It first waits for open transactions to end. The history reports one that is still open at `deadline`
-    /// as hanging. `uncommitted` must have `isolation.level=read_uncommitted`, so that it sees the high
-    /// watermarks.
+    /// It first waits for open transactions to end. A transaction that is still open at `deadline` is
+    /// reported as hanging. `uncommitted` must have `isolation.level=read_uncommitted`, so that it sees the
+    /// high watermarks.
     pub(crate) async fn final_read(&self, uncommitted: &Admin, deadline: Instant) {
         for index in 0..TRANSACTIONAL_PARTITIONS {
             // Wait until the last stable offset has reached the high watermark, so that no transaction is

@@ -21,7 +21,7 @@ pub(super) const SETTINGS: [(&str, &str); 2] = [("fetch.min.bytes", "16384"), ("
 
 /// The group's start offset may move past an unsettled record only once the record has reached
 /// `group.share.delivery.count.limit`, which is 10. Members see only the deliveries whose responses arrive,
-/// so the check requires just this delivery count.
+/// so the check requires only that a member has seen this lower delivery count.
 const MIN_SEEN_DELIVERIES: i16 = 6;
 /// How long a member stalls to let its locks expire. It exceeds `group.share.record.lock.duration.ms`.
 const STALL: Duration = Duration::from_millis(3500);
@@ -71,7 +71,7 @@ impl ShareContext {
         Mono(0).after(time.saturating_duration_since(self.started))
     }
 
-    /// Runs one member after another. Half of them leave without closing.
+    /// Runs one member after another. Half of them are dropped without a call of `close`.
     async fn run_members(&self, client: &Client) {
         loop {
             let mut consumer = client.share_consumer().subscribe([ARCHIVE]);
@@ -124,8 +124,9 @@ impl ShareContext {
         let result = consumer.commit().await;
 
         let Recorder { share, verdict, .. } = &mut *self.recorder.lock();
-        // These two results show that the member's share session still existed when it sent the commit. So it
-        // held each record's lock from receiving the record until then, or until the lock expired.
+        // Success or `INVALID_RECORD_STATE` shows that the member's share session still existed when it sent
+        // the commit. So the member held each record's lock from receiving the record until then, or until
+        // the lock expired.
         let has_session_lasted = match &result {
             Ok(_) => true,
             Err(error) => error.kafka_code() == Some(ErrorCode::InvalidRecordState),

@@ -1,8 +1,8 @@
 //! Transactional producers that commit, abort, get fenced and time out.
 //!
 //! Each transaction writes up to six records to the topic `transactional`, and commits a group offset. The
-//! fault `damage-broker` also damages that topic, including its `.txnindex` files. The topic's final check
-//! reads from the leaders, not from disk.
+//! fault `damage-broker` also damages that topic, including its `.txnindex` files. That topic is finally
+//! checked by consuming it, not by reading its files.
 //!
 //! The same transactions write keyed records to the topic `compacted`, which is cleaned twice a second, and
 //! is also damaged, reconfigured and moved. At the end, the files of each of its replicas are checked. They
@@ -37,7 +37,7 @@ enum Ending {
     Fence,
     /// The commit races with the timeout.
     LateCommit,
-    /// Only the timeout ends it.
+    /// The transaction is left open until the coordinator times it out.
     Abandon,
 }
 
@@ -62,9 +62,9 @@ pub(super) struct Transactor {
 }
 
 impl Transactor {
-    /// Runs transactions with random endings while the faults last. After that, it retries until one commits,
-    /// to show that the cluster has recovered. Finally it leaves one open, which the coordinator must time
-    /// out.
+    /// Runs transactions with random endings while the faults last. After that, it retries until a
+    /// transaction commits, to show that the cluster has recovered. Finally it leaves a transaction open,
+    /// which the coordinator must time out.
     pub(super) async fn run(mut self) {
         let mut instance = None;
         // Whether a transaction has committed since the faults ended.

@@ -1,4 +1,4 @@
-//! Passes values through their formats, or through the commands of `--encode` and `--decode`.
+//! Encodes input and decodes output, with their formats or the commands of `--encode` and `--decode`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -54,8 +54,8 @@ impl Codec {
         }
     }
 
-    /// Returns the text of an output record's key. A key that cannot be decoded stays as it is: a binary
-    /// number can look framed.
+    /// Returns the text of an output record's key. A key that cannot be decoded is returned unchanged,
+    /// because a binary number can look as if it began with a schema id.
     pub(crate) async fn decode_key(&self, launcher: &Launcher<'_>, record: &ConsumerRecord) -> Bytes {
         let key = record.key.clone().unwrap_or_default();
         let origin = Origin { topic: &record.topic, part: "key", headers: &record.headers };

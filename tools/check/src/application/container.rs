@@ -1,6 +1,7 @@
-//! An application whose command is `docker run` or `podman run`.
+//! Controls an application whose command is `docker run` or `podman run`.
 //!
-//! That command is only a client. Killing it would leave the application running, and every scenario would pass.
+//! That command is only a client of the container engine. Killing it would leave the application running, and
+//! every scenario would pass.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -12,7 +13,8 @@ pub(super) struct Container {
 }
 
 impl Container {
-    /// If `words` start a container, adds the label, the host's network, the variables and the directories.
+    /// If the command line `words` starts a container, inserts flags for a label, the host's network, the
+    /// `variables` and mounts of the `directories`. Returns `None` for any other command.
     pub(super) fn adopt<'a>(
         words: &mut Vec<String>,
         variables: impl Iterator<Item = &'a str>,

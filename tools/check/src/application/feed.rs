@@ -1,4 +1,4 @@
-//! Hands one record to a producer, through the URL or the command of `--feed`.
+//! Hands one record to a producer application, through the URL or the command of `--feed`.
 
 use bytes::Bytes;
 use minikafka_security::Stream;
@@ -17,11 +17,11 @@ const MAX_QUOTED_CHARS: usize = 200;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// How the producer responded to a record. Only an acknowledged record must reach the output. The others may.
+/// How the producer responded to a record. Only an acknowledged record is required to reach the output.
 pub(crate) enum FeedOutcome {
     Acknowledged,
     Refused(String),
-    /// It timed out, or its connection broke.
+    /// The request or command timed out or broke off, so the producer may or may not have the record.
     Unknown(String),
 }
 

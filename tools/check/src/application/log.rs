@@ -1,4 +1,4 @@
-//! What the application has printed, with the steps of the scenario in between.
+//! Collects what the application prints, interleaved with the check's notes on each step of the scenario.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
@@ -57,7 +57,7 @@ impl Log {
         self.append(format!("{newline}{NOTE} {text}\n").as_bytes());
     }
 
-    /// Keeps what is printed around this moment, however much follows.
+    /// Marks the start of the first fault. The output just before and after it is kept, however much follows.
     pub(crate) fn mark_fault(&self) {
         let parts = &mut *self.0.lock();
         if parts.after_fault.is_none() {
@@ -100,7 +100,7 @@ impl Log {
         excerpt(&lines[lines.len().saturating_sub(EXCERPT_LINES)..])
     }
 
-    /// A few lines that start just before the first report of trouble after the fault, or else at the fault.
+    /// Returns a few lines from just before the first error message after the fault, or else from the fault.
     pub(crate) fn at_fault(&self) -> Vec<String> {
         let text = plain(self.0.lock().after_fault.as_deref().unwrap_or_default());
         let lines = lines(&text);

@@ -92,7 +92,7 @@ impl Launcher<'_> {
         Ok(())
     }
 
-    /// The environment of the user's commands. Those of `--env` come last, so they take precedence.
+    /// The environment of the user's commands. The variables of `--env` come last, so they take precedence.
     fn variables(&self) -> Vec<(&str, String)> {
         let mut variables = vec![
             ("KAFKA_BOOTSTRAP_SERVERS", self.bootstrap.clone()),
@@ -134,7 +134,8 @@ impl Launcher<'_> {
             self.variables().into_iter().rfind(|(name, _)| *name == JAVA_OPTIONS).map(|(_, value)| value);
         let given = given.or_else(|| std::env::var(JAVA_OPTIONS).ok()).unwrap_or_default();
         // Kafka Streams keeps its state in `java.io.tmpdir`, and state from another cluster would be wrong.
-        // The JVM has no escapes, but joins pieces in either kind of quotes.
+        // The JVM's option syntax has no escapes, but joins adjacent quoted pieces, so a `"` in the path is
+        // put between single quotes.
         let directory = text_of(&self.host_directory()).replace('"', r#""'"'""#);
         let mut options = format!("\"-Djava.io.tmpdir={directory}\" {given}");
         // Since Kafka 4.0, a Java client uses only the token endpoints in this list.
@@ -153,11 +154,12 @@ impl Launcher<'_> {
             self.variables().into_iter().map(|(name, _)| name).chain(self.oauth.iter().map(|_| JAVA_OPTIONS));
         let container = Container::adopt(&mut words, names, &directories);
         if container.is_some() {
-            // A container may run as any user, so all may write to the shared directory. Its private parent
+            // A container may run as any user, so the shared directory is world-writable. Its private parent
             // keeps the other users of this machine out.
             fs::set_permissions(&self.directory, Permissions::from_mode(0o700))?;
             fs::set_permissions(self.shared_directory(), Permissions::from_mode(0o777))?;
         }
+
         let program = words.first().cloned().unwrap_or_default();
         let mut command = self.command(&program);
         command

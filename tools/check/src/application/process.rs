@@ -1,8 +1,8 @@
-//! A command of the user's, with all processes that it starts.
+//! Runs a user's command, and signals or kills it together with all processes that it starts.
 //!
-//! They share a process group whose leader is a watchdog. It kills the group when its input closes, which also
-//! happens if this process is killed. On Linux, a variable in the environment also identifies those that leave
-//! the group.
+//! The processes share a process group whose leader is a *watchdog* shell. The watchdog kills the group when
+//! its standard input closes, which also happens if the check is killed. On Linux, an environment variable
+//! also identifies the processes that leave the group.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -87,7 +87,7 @@ impl ProcessTree {
         }
     }
 
-    /// Sends SIGTERM, and SIGKILL after `grace`. Returns whether the first was enough.
+    /// Sends SIGTERM, and SIGKILL after `grace`. Returns whether SIGTERM was enough.
     pub(crate) async fn stop(mut self, grace: Duration) -> bool {
         self.terminate();
         self.ends_within(grace).await
@@ -106,7 +106,7 @@ impl ProcessTree {
 
     /// Sends a signal to both process groups, and to the marked processes that have left them.
     fn signal(&self, signal: Signal) {
-        // A process may exit at any moment, so errors mean nothing.
+        // A process may exit at any moment, so errors are ignored.
         let groups = Vec::from_iter(self.groups.iter().filter_map(|id| Pid::from_raw(id.cast_signed())));
         let has_left = |pid: &Pid| getpgid(Some(*pid)).is_ok_and(|group| !groups.contains(&group));
         for group in &groups {
@@ -132,7 +132,8 @@ impl ProcessTree {
         self.child.try_wait().ok()?
     }
 
-    /// Whether everything has exited. A shell dies of SIGTERM at once, while its child is still closing.
+    /// Whether all processes of the tree have exited. The command's own status is not enough: a wrapper shell
+    /// dies of SIGTERM at once, while its child is still shutting down.
     fn has_ended(&mut self) -> bool {
         let watchdog = self.watchdog.id();
         self.status().is_some()
@@ -159,7 +160,7 @@ mod tests {
 
     use super::*;
 
-    /// It takes a while to close after SIGTERM, and then writes to the file that is its argument.
+    /// A script that takes a while to exit after SIGTERM, and then writes to the file named by its argument.
     const APPLICATION: &str = r#"trap 'trap "" TERM; sleep 0.3; echo closed > "$0"; exit' TERM; echo; while :; do sleep 0.05; done"#;
 
     #[tokio::test]

@@ -23,7 +23,7 @@ const ON_CLOSE: &str = r#"read _; exec /bin/sh -c "$0""#;
 const REPAIR_WAIT_ON_DROP: Duration = Duration::from_secs(10);
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why a command failed. Each `String` is its last line of standard error after a colon, or empty.
+/// Why a command failed. Each `String` is `": "` plus the last line of its standard error, or empty.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ShellError {
     #[error("failed with {0}{1}")]
@@ -146,8 +146,8 @@ impl Launcher<'_> {
         self.wait_for_detached("--repair", &mut repair.0).await
     }
 
-    /// Starts a command whose background processes stay, such as a database server. Its standard error goes
-    /// to a file, because those processes would keep a pipe open.
+    /// Starts a command that may leave background processes running, such as a database server. Its standard
+    /// error goes to a file, because those processes would keep a pipe open.
     fn detach(&self, flag: &str, command: &mut Command) -> io::Result<Child> {
         command
             .process_group(0)

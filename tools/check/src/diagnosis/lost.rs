@@ -47,8 +47,8 @@ struct Loss<'a> {
 }
 
 impl Evidence<'_> {
-    /// Names the mistake that has lost record `number`. Returns `None` if the cluster acknowledged the record
-    /// with `acks=all`, so that the fault is not the application's.
+    /// Names the mistake that has lost record `number`. Returns `None` if the cluster acknowledged the
+    /// record's write with `acks=all`, in which case the application is not to blame.
     pub(crate) fn lost(&self, number: u32) -> Option<Finding> {
         let loss = self.loss(number);
         if let Some(finding) =
@@ -105,8 +105,9 @@ impl Evidence<'_> {
         // One input record may have several outputs in a topic. The loss is partial if only some are missing.
         let is_partial = lacking.iter().any(|it| history.is_in(number, it));
 
-        // Keep only the writes that could have prevented the loss. A write to a dead-letter topic is one of
-        // them only if the record has no dead letter yet: one that it gets anyway makes up for nothing.
+        // Keep only the writes that could have prevented the loss. A write to a dead-letter topic counts only
+        // if the record has no dead letter. A record that is lost despite its dead letter would not have been
+        // saved by such a write.
         let is_unused_dead_letter_topic =
             |topic| self.options.dead_letters.contains(topic) && found.total() == found.copies();
         let is_missing_from = |topic| {
@@ -397,7 +398,7 @@ impl Loss<'_> {
 
     /// Matches if a later instance got the record again, and committed it without a write.
     fn skipped_after_restart(&self) -> Option<Finding> {
-        // Without any write, the committer may just as well have ended before it got to write the record.
+        // If there is no write at all, the committing instance may simply have ended before writing it.
         let may_have_died_with_it = self.writes.is_empty() && self.end_of_committer().is_some();
         // In the zombie scenario two instances run at once, so the time does not identify the committer.
         let is_ambiguous = self.evidence.scenario == Scenario::Zombie;
@@ -523,7 +524,7 @@ impl Loss<'_> {
             .any(|it| has_succeeded(it) && ended_ms(it) <= request.time_ms)
     }
 
-    /// The finding for a record without any write. The fault decides which cause is likeliest.
+    /// The finding for a record without any write. The injected fault decides which cause is likeliest.
     fn never_written(&self) -> Finding {
         let Self { record, moved_past, .. } = self;
         let profile = self.evidence.profile();

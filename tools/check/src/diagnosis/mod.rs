@@ -1,7 +1,7 @@
-//! Names the mistake behind what a trial has found, from the brokers' request logs.
+//! Names the application's mistake behind a loss, duplicate or stall, from the brokers' request logs.
 //!
-//! A finding has a remedy alone only if that fixes every application which leaves this evidence. Otherwise it has
-//! candidates.
+//! A finding has a single *remedy* only if that fix works for every application that could leave this
+//! evidence. Otherwise the finding lists *candidates*, which are possible fixes.
 
 mod advice;
 mod lost;
@@ -27,8 +27,8 @@ pub(crate) use stuck_causes::OFFSET_GAPS;
 /// What a diagnosis rests on: one run, and the `reference` of the runs without faults.
 pub(crate) struct Evidence<'a> {
     pub(crate) options: &'a Options,
-    /// The fault to blame. Of several, it is the last, or the one during which the record in question was
-    /// fed.
+    /// The fault to blame. In a run with several faults, this is the last, or the fault during which the
+    /// diagnosed record was fed.
     pub(crate) scenario: Scenario,
     pub(crate) observation: &'a Observation,
     pub(crate) reference: &'a Reference,

@@ -1,4 +1,4 @@
-//! Why a record is duplicated, out of order, or in the output although it was aborted.
+//! Diagnoses records that are duplicated, out of order, or in the output although they were aborted.
 
 use minikafka_request_rules::RuleAction;
 

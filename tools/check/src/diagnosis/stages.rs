@@ -82,7 +82,7 @@ impl Evidence<'_> {
         // A topic that the application does not write in the baseline is taken to be a retry topic.
         let is_retry_topic = !self.observation.routes.usual.contains(topic);
         let committed_in_rebalance = !self.observation.rebalances_ahead_ms.is_empty();
-        // What was observed takes precedence. The fault decides only if none of the three applies.
+        // The three observations above take precedence. The injected fault decides only if none applies.
         let (mistake, candidates): (_, &[&str]) = match self.scenario {
             _ if is_retry_topic => (
                 "commit-before-write",

@@ -16,8 +16,8 @@ use crate::profile::is_commit;
 use crate::supervisor::MAX_FAILED_STARTS;
 
 const MAX_NAMES: usize = 5;
-/// An obstacle that a slow start cannot explain, such as a wrong topic or output without ids, ends the
-/// baseline (the first run, without faults) after `--timeout` divided by this.
+/// The baseline (the first run, without faults) gives up after `--timeout` divided by this, if a slow start
+/// cannot explain the lack of output. Examples are a wrong topic and output without ids.
 const EARLY_END_DIVISOR: u32 = 9;
 const ADDRESS_ADVICE: &str = "it gets a list of brokers in KAFKA_BOOTSTRAP_SERVERS; for another variable use --env \
     'NAME={bootstrap}', for one address {first-broker}, for a file --config-template, and for a fixed address --port";

@@ -1,4 +1,4 @@
-//! Why an application has stopped advancing.
+//! Describes and diagnoses a *stall*: the application has stopped making progress on a healthy cluster.
 
 use minikafka_request_rules::LoggedRequest;
 
@@ -143,7 +143,7 @@ impl Evidence<'_> {
         finding("halts-on-bad-input", stall.describe(self.options), remedy)
     }
 
-    /// The warning for a producer that still refuses some records on the healed cluster.
+    /// The warning for a producer application (`--feed`) that still refuses records on the healed cluster.
     pub(crate) fn keeps_refusing(&self) -> Option<Finding> {
         let evidence = format!(
             "the application still refused some of its feeds after {:?} (--drain) on a healthy cluster, and none in the baseline",

@@ -139,9 +139,9 @@ impl Evidence<'_> {
 
     /// Whether the stuck instance was started while all brokers were down.
     ///
-    /// The fault's script terminates the running instance and starts one during the outage. If that one exits
-    /// by itself, the next starts on the healed cluster. So the stuck instance is the one from the outage
-    /// only if its predecessor was terminated.
+    /// The fault's script terminates the running instance and starts a second during the outage. If the
+    /// second exits by itself, a third starts on the healed cluster. So the stuck instance is the second only
+    /// if its predecessor was terminated.
     fn was_started_in_outage(&self, stall: &Stall) -> bool {
         self.interruption() == Some(Interruption::Start)
             && self.end_of_predecessor(stall) == Some(Ending::Terminated)

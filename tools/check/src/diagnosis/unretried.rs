@@ -1,4 +1,5 @@
-//! A lost record whose write the client library should have retried. The application may never have seen an error.
+//! Recognises a lost record whose write the client library should have retried. The application may then
+//! never have seen an error.
 
 use minikafka_model::ErrorCode;
 use minikafka_request_rules::LoggedRequest;

@@ -54,7 +54,7 @@ impl Trial<'_> {
             let records = records.min(self.context.next_number() - first);
             let started = Instant::now();
             let was_finished = !self.pause_in_backlog(topic, first, before).await?;
-            // A run has only one remark. `NeedsBroker` from an earlier step becomes a warning, so it stays.
+            // A run has only one remark. Keep an earlier `NeedsBroker`, because it becomes a warning.
             if !matches!(self.remark.get(), Some(Remark::NeedsBroker { .. })) {
                 self.remark.set(Some(Remark::Backlog { records, was_finished }));
             }
@@ -89,6 +89,7 @@ impl Trial<'_> {
             release_at = Instant::now() + interval - lead;
             sleep_until(release_at - REACTION).await;
         }
+
         let before = self.context.records().ends();
         self.context.note(&format!("feeding a backlog of {records} records"));
         self.control(ProcessTree::pause).await;

@@ -80,7 +80,7 @@ impl Trial<'_> {
         })
         .await?;
 
-        // Writes with acks=1 get their responses now. The broker's log of requests dies with it, so it is
+        // Writes with acks=1 get their responses now. A kill loses the broker's request log, so the log is
         // collected first.
         self.let_fault_last(step, REACTION / 2).await?;
         lab.collect_requests().await;

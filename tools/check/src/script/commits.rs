@@ -27,7 +27,7 @@ impl Trial<'_> {
         }
         let since = self.context.now_ms();
         self.cluster.lab.clear_rules(None).await?;
-        // Healing moves them back, so the application must get its error first.
+        // Healing moves the coordinators back, so wait until the application has got an error.
         wait_within(HEARTBEAT_WAIT, async || self.has_request(since, |it| it.error.is_some())).await;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Failures of a destination outside Kafka, which the user's commands cause and end.
+//! Faults of a destination outside Kafka, such as a database. `--break` causes them and `--repair` ends them.
 
 use tokio::time::{sleep, timeout};
 
@@ -31,14 +31,14 @@ impl Trial<'_> {
             self.options.destination.as_ref().ok_or(Error::NotApplicable("it needs --break"))?;
         self.context.note("breaking the destination");
         let repair = self.context.launcher.break_destination(destination).await?;
-        // A command that works in the background needs a moment.
+        // The command may work in the background, so give it time to take effect.
         sleep(REACTION / 2).await;
         let first = self.context.next_number();
         self.feeder.resume();
         sleep(self.profile.pace.batch_time).await;
         let result = script.await;
 
-        // Results that cannot be read show the failure too.
+        // Check that the destination really failed. An error of `--results` is consistent with that.
         let _ = timeout(REACTION, self.reader.read_results()).await;
         let has_arrived = self.has_usual_output(first..first + self.options.keys());
         self.repair(repair).await?;

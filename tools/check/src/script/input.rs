@@ -1,4 +1,4 @@
-//! Changes of the topics that the application reads.
+//! Faults in the topics that the application reads: added partitions, tombstones and malformed records.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Feeds a record with this value, or a tombstone for `None`. It has good ones before and after it in its batch.
+    /// Feeds a record with this value, or a tombstone for `None`, in the middle of a batch of good records.
     pub(super) async fn bad_input(&self, value: Option<Bytes>) -> Result<(), Error> {
         let round = self.options.keys();
         let mut inputs = self.feeder.prepare(2 * round).await?;

@@ -56,7 +56,7 @@ impl Trial<'_> {
                 self.inject("a commit", vec![delay]).await?;
                 wait_within(duration, async || self.has_passed(source, &before)).await;
             }
-            // There is no commit to delay, so kill it as soon as it advances under full load.
+            // There is no commit to delay, so kill the application as soon as it advances under full load.
             None => {
                 let before = self.context.records().ends();
                 self.feeder.flow.set(Flow::Fast);

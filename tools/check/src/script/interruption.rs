@@ -10,8 +10,8 @@ use crate::observation::Ending;
 use crate::schedule::{Interruption, Step};
 use crate::trial::Trial;
 
-/// How long a fault lasts at most after SIGTERM, which is beyond the usual timeouts of a last `flush`. An
-/// application that still runs then gets `LONG_STOP` more on the healed cluster, in `Supervisor::resume`.
+/// The longest that a fault lasts after SIGTERM. It exceeds the usual timeouts of a final `flush`. An
+/// application that is still running then gets `LONG_STOP` on the healed cluster, in `Supervisor::resume`.
 const FAULT_AFTER_SIGTERM: Duration = Duration::from_secs(20);
 /// How long the brokers get to read the last requests from the connections of an application that has exited.
 const DRAIN_TIME: Duration = REACTION.checked_div(4).unwrap();
@@ -45,7 +45,7 @@ impl Trial<'_> {
         self.discard_held_requests().await;
     }
 
-    /// Sends SIGTERM. An application that waits for its output gets to finish after the fault.
+    /// Sends SIGTERM. An application that still waits for its writes may finish once the fault has ended.
     pub(super) async fn terminate(&self) {
         let supervised = &mut *self.supervisor.lock().await;
         let Some(mut process) = self.supervisor.end(supervised, Ending::Terminated) else { return };

@@ -52,7 +52,7 @@ fn on_topic(topic: &str, rule: Rule) -> Rule {
     Rule { topic: Some(topic.to_owned()), ..rule }
 }
 
-/// A rule's filter for a group or a transactional id. [`ANY`] needs no filter.
+/// Returns a rule's filter for a group or transactional id, or `None` for the wildcard [`ANY`].
 fn selector(name: &str) -> Option<String> {
     (name != ANY).then(|| name.to_owned())
 }

@@ -18,8 +18,9 @@ use crate::targets::ANY;
 use crate::trial::Trial;
 use crate::wait::wait_within;
 
-/// The input during each rebalance between commits. A member notices it only with its next heartbeat, so whether it
-/// has unwritten records then is a matter of chance. A slow flow fills a buffer, and a fast one a queue.
+/// The input rate for each of the rebalances between commits. A member notices a rebalance only at its next
+/// heartbeat, so it may or may not have unwritten records then. Slow input leaves records in an application's
+/// buffer, and fast input in its queue.
 const FLOWS: [Flow; 3] = [Flow::Steady, Flow::Steady, Flow::Fast];
 const COOPERATIVE: &str = "cooperative-sticky";
 /// How long a batch stays held after the partitions were revoked, unless the step has a duration.
@@ -39,8 +40,8 @@ fn shows_rebalance(request: &LoggedRequest) -> bool {
 }
 
 impl Trial<'_> {
-    /// Runs one of two scenarios. The group rebalances between commits if the step lets the input flow first, or if
-    /// there is no request to hold. Otherwise it rebalances in the middle of a batch.
+    /// Rebalances the target group between commits if the step has a delay (`after`), or if there is no
+    /// request to hold. Otherwise rebalances it in the middle of a batch.
     pub(super) async fn rebalance(&self, step: &Step, target: &Target) -> Result<(), Error> {
         let rules = self.hold_batch(target);
         if step.after.is_some() || rules.is_empty() {
@@ -83,8 +84,8 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Rebalances all groups while the output fails. The fault may have made the application exit, so there need be
-    /// no member. It waits up to `--outage` for the rebalances.
+    /// Rebalances all groups while the output fails. The fault may have made the application exit, so it is
+    /// no error if no group has a member. Waits up to `--outage` for the rebalances to end.
     pub(super) async fn rebalance_during_fault(&self) -> Result<(), Error> {
         let was_ahead = self.wait_until_ahead(Instant::now()).await;
         let began_ms = self.context.now_ms();
@@ -192,7 +193,7 @@ impl Trial<'_> {
             _ = wait_within(HANDOVER_TIMEOUT, has_handed_over) => {}
             () = consumer.by_ref().for_each(async |_| {}) => {}
         }
-        // Without a member id yet, or with one that the supervisor has expired, there is nothing to leave.
+        // An error is ignored: the member may not have joined yet, or the supervisor may have removed it.
         let _ = consumer.close().await;
         Ok(())
     }

@@ -36,7 +36,7 @@ fn reject() -> Rule {
 }
 
 impl Trial<'_> {
-    /// Rejects one write, or all of them for the step's time.
+    /// Rejects one write to `topic`, or every write for the step's duration if it has one.
     pub(super) async fn write_rejected(&self, step: &Step, topic: &str) -> Result<(), Error> {
         if let Some(duration) = step.duration {
             self.inject_on_writes(topic, reject()).await?;
@@ -102,7 +102,7 @@ impl Trial<'_> {
     }
 
     /// Holds one write while later ones finish, and then kills the application. A held write blocks its
-    /// connection, so its partition gets another leader than the rest of the topic.
+    /// connection, so its partition is first moved to a different leader from the rest of the topic.
     pub(super) async fn write_held(&self, step: &Step, topic: &str) -> Result<(), Error> {
         let partition = self.partition_to_hold(topic).await?;
         self.retry(async || self.cluster.lab.move_leader(topic, partition).await).await?;
@@ -165,7 +165,7 @@ impl Trial<'_> {
         }
         self.context.note(&format!("the application is throttled for {} ms", throttle_time.as_millis()));
         self.let_fault_last(step, throttle_time).await?;
-        // Without the quota, the backlog does not prolong the scenario.
+        // Remove the quota, so that the application catches up without being throttled.
         admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, None)], false).await?;
         Ok(())
     }
@@ -180,7 +180,7 @@ impl Trial<'_> {
             let record = Record::to(NEIGHBOUR_TOPIC).value(vec![0; bytes]);
             producer.send(record).await.map_err(Error::own_write)?.await.map_err(Error::own_write)?;
             self.cluster.lab.clear_rules(None).await?;
-            // The broker may not know the quota yet.
+            // Repeat, because the broker may not have known the quota yet.
             sleep(REACTION / 4).await;
         }
     }
