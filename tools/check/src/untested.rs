@@ -103,8 +103,7 @@ fn backlog_risk(remark: &Remark) -> Option<String> {
     }
 }
 
-/// The runs of a scenario that were not applicable, although others were. The scenario's row does not show
-/// them.
+/// Lists a scenario's inapplicable runs if it also had applicable ones. The report's row does not show them.
 fn targets_left_out(row: &ScenarioReport) -> Vec<Untested> {
     if row.status == Status::NotApplicable || Scenario::named(row.name).is_none() {
         return Vec::new();

@@ -14,11 +14,11 @@ use crate::profile::Tracking;
 use crate::report::{Finding, ScenarioReport, Status};
 use crate::schedule::Step;
 
-/// How many lost records are diagnosed, in search of one whose evidence proves its cause.
+/// The most lost records that are examined to find one whose evidence proves the cause.
 const DIAGNOSED_RECORDS: usize = 30;
 
-/// The verdict of the entire check: the worst result of the rows, of which the baseline is the first. If no
-/// other row was applicable, the check is inconclusive.
+/// Returns the verdict of the entire check, which is the worst result of the rows. The first row is the
+/// baseline. If no other row was applicable, the check is inconclusive.
 pub(crate) fn overall(rows: &[ScenarioReport], fail_on_warning: bool) -> Status {
     if rows.first().is_some_and(|baseline| baseline.status == Status::Broken) {
         return Status::Broken;
@@ -129,7 +129,7 @@ impl Evidence<'_> {
         Self { scenario: self.observation.step_of(number).map_or(self.scenario, |step| step.fault), ..*self }
     }
 
-    /// One finding for each step of the schedule, so that an accepted loss hides none that another fault has caused.
+    /// Diagnoses the losses of each step separately, so that an accepted loss cannot hide another fault's.
     fn losses(&self, found: &PipelineReport) -> Vec<Finding> {
         let step_of = |number: &u32| self.observation.step_of(*number);
         let mut findings = Vec::new();

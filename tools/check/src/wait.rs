@@ -19,8 +19,8 @@ pub(crate) async fn wait_within(limit: Duration, mut condition: impl AsyncFnMut(
     true
 }
 
-/// Polls until `unfinished` returns `None`, and then returns true. Any other value stands for the progress so
-/// far. Returns false when that has stayed the same for `limit`.
+/// Polls until `unfinished` returns `None`, and then returns true. A `Some` value describes the progress so
+/// far. Returns false once that value has stayed the same for `limit`.
 pub(crate) async fn wait_while_advancing<T: PartialEq>(
     limit: Duration,
     mut unfinished: impl FnMut() -> Option<T>,

@@ -29,7 +29,7 @@ use crate::token_endpoint::{self, TokenEndpoint};
 /// Readiness is polled quickly at first, because a new cluster starts in less than a second.
 pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval grows to this fraction of the time waited, which keeps a benchmark's start times precise.
+/// The interval grows to the time waited divided by this, which keeps a benchmark's start times precise.
 const READY_POLL_DIVISOR: u32 = 300;
 
 impl Spec {
@@ -111,7 +111,7 @@ impl Cluster {
         Self::prepare(spec, true, None, warn)
     }
 
-    /// Like [`Cluster::create_secure`], and clients can also log in with OAuth tokens that are valid for
+    /// Like [`Cluster::create_secure`], but clients can also log in with OAuth tokens that are valid for
     /// `token_lifetime`. Start the [`Cluster::token_endpoint`] before the nodes.
     pub fn create_with_oauth(
         spec: Spec,
@@ -184,7 +184,8 @@ impl Cluster {
         (!self.credentials.node.is_empty()).then(|| self.data_dir().join(SECURITY))
     }
 
-    /// Records that the cluster takes the highest feature level. Returns whether it had a lower one before.
+    /// Records in the manifest that the cluster uses the highest level of the feature `minikafka.version`.
+    /// Returns whether it had a lower level before.
     pub fn mark_finalized(&self) -> Result<bool, Error> {
         self.data.mark_finalized()
     }
@@ -262,7 +263,7 @@ impl Cluster {
             self.earlier_crash.get_or_init(|| crash);
         }
 
-        // A wiped node has no directory for its log.
+        // The node's directory may have been wiped, and `server.log` needs it.
         let process = std::fs::create_dir_all(&node.data)
             .and_then(|()| Process::spawn(&self.spec, node, overrides))
             .map_err(|source| Error::Spawn { node: node.to_string(), program: program.clone(), source })?;
@@ -297,7 +298,7 @@ impl Cluster {
         self.processes.lock().get_mut(&node.id)?.exit(node)
     }
 
-    /// A crash of any node, also of one that has been started again.
+    /// Returns a crash of any node, even if that node has been restarted since.
     pub fn crash(&self) -> Option<Exit> {
         let current = || self.nodes.iter().filter_map(|node| self.exit(node)).find(Exit::is_crash);
         self.earlier_crash.get().cloned().or_else(current)

@@ -121,7 +121,7 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// Adds a token endpoint, and the files for its clients, to what [`Credentials::write`] has made.
+    /// Creates a token endpoint, and writes the files for its clients. Call it after [`Credentials::write`].
     pub(crate) fn write_oauth(
         &mut self,
         directory: &Path,

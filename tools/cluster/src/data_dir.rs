@@ -1,7 +1,7 @@
 //! The data directory of a cluster.
 //!
 //! It contains a manifest with the cluster id and shape, a lock file, the generated `.properties` files, the
-//! credentials of a secured cluster and one directory per node. Any other file is never changed.
+//! credentials of a secured cluster and one directory per node. No other file is ever changed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -65,7 +65,7 @@ pub fn supervisor_pid(directory: &Path) -> Result<Option<i32>, Error> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         lock => lock.map_err(Error::at(&path))?,
     };
-    // Without a holder, the id in the file is stale and may belong to another process by now.
+    // If no process holds the lock, the id in the file is stale and may belong to another process by now.
     if rustix::fs::flock(&lock, FlockOperation::NonBlockingLockShared) != Err(rustix::io::Errno::WOULDBLOCK) {
         return Ok(None);
     }
@@ -100,7 +100,7 @@ pub fn bootstrap_file(directory: &Path) -> PathBuf {
 }
 
 /// Reads the manifest. Returns `None` if the directory is missing or holds no cluster yet, and fails if it
-/// has files of something else.
+/// has other files but no manifest.
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
     #[derive(Deserialize)]
     struct Version {
@@ -116,6 +116,7 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
             Some(entry) => Err(Error::ForeignDirectory { path: directory.to_owned(), entry }),
         };
     }
+
     let path = directory.join(MANIFEST);
     let bytes = fs::read(&path).map_err(Error::at(&path))?;
     let malformed = |source| Error::MalformedManifest { path: path.clone(), source };
@@ -214,7 +215,7 @@ impl DataDir {
         Ok(manifest.cluster_id)
     }
 
-    /// Records that the initialized cluster is secured, and closes its files to other users. Returns the
+    /// Records that the initialized cluster is secured, and makes its files private to this user. Returns the
     /// directory for its credentials.
     pub(crate) fn secure(&self) -> Result<PathBuf, Error> {
         let directory = self.path.join(SECURITY);
@@ -278,7 +279,7 @@ pub(crate) fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
     write().map_err(Error::at(path))
 }
 
-/// Removes the permissions of other users from a tree. Links are not followed, and other users' files stay.
+/// Removes group and world permissions from a tree. It skips symbolic links and files of other users.
 fn make_private(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.is_symlink() {

@@ -5,7 +5,7 @@
 
 use minikafka_node::key_of_variable;
 
-/// Keys for the identity, listeners and directories of a node. The layout sets them.
+/// Keys for the identity, listeners and directories of a node. `layout.rs` decides them.
 const PER_NODE_KEYS: [&str; 16] = [
     "advertised.listeners",
     "broker.id",

@@ -1,6 +1,6 @@
 //! A second listener on each broker, for clients that cannot reach this machine's loopback address.
 //!
-//! The first listener stays, because a name such as `host.docker.internal` resolves only inside containers.
+//! The loopback listener stays, because a name such as `host.docker.internal` resolves only in containers.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,10 +1,10 @@
 //! The environment variables from which JVM frameworks take their bootstrap servers.
 //!
-//! `minikafka run` sets them for the application that it starts, unless the user has set them.
+//! `minikafka run` and `check` set them for the application that they start, unless the user has set them.
 
-/// The variables of Spring Boot, and of two libraries whose own setting overrides their framework's. Quarkus
-/// and Micronaut need no entry, because they read `KAFKA_BOOTSTRAP_SERVERS`, which an application gets
-/// anyway. The Python package has the same list.
+/// The variables of Spring Boot, Spring Cloud Stream and Quarkus Kafka Streams. The last two override the
+/// setting of their framework. Quarkus and Micronaut need no entry, because they read
+/// `KAFKA_BOOTSTRAP_SERVERS`, which an application gets anyway. The Python package has the same list.
 const VARIABLES: [&str; 3] = [
     "SPRING_KAFKA_BOOTSTRAP_SERVERS",
     "SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS",

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::state::NodeState;
 
-/// The request header that authorizes changes on the UI server.
+/// The request header with the *lab key*, the secret that authorizes changes on the UI server.
 pub const LAB_KEY_HEADER: &str = "x-minikafka-key";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,12 +64,12 @@ impl Http {
         Self::at((Ipv4Addr::LOCALHOST, port).into())
     }
 
-    /// Creates a client for another local address, such as `[::1]`.
+    /// Creates a client for any address, with a timeout of five seconds per request.
     pub fn at(address: SocketAddr) -> Self {
         Self { address, host: None, timeout: TIMEOUT, token: None, tls: None }
     }
 
-    /// Follows the server to the new addresses of `host`. No request waits for DNS.
+    /// Makes each request connect to the current address of `host`. No request waits for DNS.
     pub fn following(self, host: &str) -> Self {
         Self { host: Some(host.to_owned()), ..self }
     }
@@ -151,7 +151,7 @@ impl Http {
         self.request::<IgnoredAny>(Method::DELETE, &path, "", String::new()).await.map(drop)
     }
 
-    /// The address to connect to. Among those of `host`, it prefers the original address, and then IPv4.
+    /// The address to connect to. If `host` has several, it prefers the original address, and then IPv4.
     async fn current_address(&self) -> SocketAddr {
         let Some(host) = &self.host else { return self.address };
         let resolved = Resolver::system().resolve(host, self.address.port(), LOOKUP).await;

@@ -36,13 +36,13 @@ pub enum Ports {
 pub enum Security {
     /// Clients do not log in, unless the data directory holds a cluster that was secured before.
     AsRecorded,
-    /// With generated passwords, over TLS.
+    /// Clients log in with generated passwords, over TLS.
     Passwords,
-    /// Also with tokens from the cluster's own endpoint.
+    /// Like `Passwords`, but clients may also use tokens from the cluster's own OAuth endpoint.
     OAuth { token_lifetime: Duration },
 }
 
-/// Describes the cluster to launch. [`Spec`] explains the fields that it shares.
+/// Describes the cluster to launch. The fields that [`Spec`] also has are documented there.
 #[derive(Debug, Clone)]
 pub struct Launch {
     pub program: PathBuf,
@@ -141,8 +141,9 @@ impl LaunchedCluster {
         Ok(())
     }
 
-    /// Returns when every node is ready and every broker lists all brokers in its Metadata responses. Fails as
-    /// soon as a node exits. `on_waiting` receives the lasting reasons for which a node is not ready.
+    /// Returns when every node is ready and every broker lists all brokers in its Metadata responses. Fails
+    /// as soon as a node exits. `on_waiting` is told why a node is not ready, once the same reasons have
+    /// lasted for a moment.
     pub async fn wait_until_all_ready(
         &self,
         timeout: Duration,

@@ -33,7 +33,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The subcommand that runs it, which is also the prefix of its directory name.
+    /// The subcommand that runs this role, which is also the prefix of a node's directory name.
     pub const fn name(self) -> &'static str {
         match self {
             Role::Broker => "broker",
@@ -80,7 +80,7 @@ impl fmt::Display for Shape {
 /// One process of the cluster.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// The roles that it runs.
+    /// The roles that the process runs.
     pub role: Role,
     /// `node.id`.
     pub id: i32,

@@ -11,8 +11,9 @@ use crate::error::Error;
 use crate::external::ExternalHost;
 use crate::layout::{self, HOST, Node, Shape};
 
-/// Each cluster gets adjacent slots of ten ports in a block. Its other listeners are at fixed offsets from
-/// those slots, within the block, so several small clusters fit side by side.
+/// Ports are divided into blocks of 400, each of which begins with five slots of ten ports. A cluster gets
+/// adjacent slots for its Kafka ports. Its other listeners are at fixed offsets from those slots, within the
+/// block, so several small clusters fit side by side.
 const SLOT_PORTS: u16 = 10;
 const SLOTS_PER_BLOCK: u16 = 5;
 const BLOCK_PORTS: usize = 400;

@@ -19,7 +19,7 @@ const TAIL_LINES: usize = 8;
 
 /// The exit code of a Rust program that has panicked.
 const PANIC_CODE: i32 = 101;
-/// The signals with which a process dies of its own fault.
+/// The signals that indicate a crash, as opposed to a kill from outside.
 const CRASH_SIGNALS: [Signal; 5] = [Signal::ABORT, Signal::BUS, Signal::FPE, Signal::ILL, Signal::SEGV];
 
 /// A child process that is killed and reaped when dropped.
@@ -60,8 +60,8 @@ impl Process {
         self.child.id()
     }
 
-    /// The exit status, or `None` while the process runs. The first call after a fatal signal notes it in the
-    /// log.
+    /// The exit status, or `None` while the process runs. If the process died of a crash signal, the first
+    /// call after that appends a line to its log.
     pub(crate) fn status(&mut self) -> Option<ExitStatus> {
         let status = self.child.try_wait().ok()??;
 

@@ -31,8 +31,8 @@ pub struct Spec {
     pub external_host: Option<ExternalHost>,
     /// Which configuration variables the nodes inherit.
     pub environment: Environment,
-    /// Whether the nodes rotate their `server.log` to limit its size. A run that ends by itself turns this
-    /// off, to keep all lines as evidence.
+    /// Whether the nodes rotate their `server.log` to limit its size. A run of limited length turns this off,
+    /// to keep all lines as evidence.
     pub rotates_logs: bool,
 }
 

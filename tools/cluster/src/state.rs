@@ -1,4 +1,4 @@
-//! A node's `/v1/state`, as far as the commands read it.
+//! The parts of a node's `/v1/state` response that the commands read.
 
 use std::collections::BTreeMap;
 
@@ -57,8 +57,8 @@ pub struct Raft {
 #[derive(Debug, Deserialize)]
 pub struct Voter {
     pub id: i32,
-    /// Whether the voter's acknowledgements and votes count, which they do if its directory is the committed
-    /// one.
+    /// Whether the voter's acknowledgements and votes count. They do if its directory id is the one that the
+    /// quorum has committed.
     pub counts: bool,
     pub directory: Option<String>,
 }

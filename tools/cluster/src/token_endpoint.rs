@@ -131,13 +131,14 @@ impl TokenEndpoint {
         self.status.lock().is_down = is_down;
     }
 
-    /// A time at which all tokens so far have expired, if there are any.
+    /// A time by which every token issued so far will have expired, or `None` if none was issued.
     pub fn last_expiry(&self) -> Option<Instant> {
         self.status.lock().last_expiry
     }
 }
 
-/// A task whose future, with its listener, can be dropped at once. Tokio drops an aborted task only later.
+/// A task whose future can be dropped synchronously, which closes its listener. Tokio's `abort` would drop
+/// the future only later.
 #[derive(Default)]
 struct ServerTask(Mutex<Option<BoxFuture<'static, ()>>>);
 

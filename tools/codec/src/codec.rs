@@ -60,7 +60,8 @@ impl Codec {
         self.failure.as_deref().cloned().unwrap_or(missing)
     }
 
-    /// The framed formats to offer for writing: the topic's subject, and the ids of the files.
+    /// The framed formats to offer for writing: `subject` with a registry, and `id:N` for each
+    /// `--schema N=FILE`.
     pub fn framed_formats(&self) -> impl Iterator<Item = String> {
         let subject = self.registry.iter().map(|_| "subject".to_owned());
         subject.chain(self.files.by_id.keys().map(|id| format!("id:{id}")))
@@ -162,7 +163,7 @@ impl Codec {
         }
 
         let framing = Framing::in_prefix(bytes).ok_or(Error::Unframed)?;
-        // The conversion succeeds for exactly eight bytes, which may be a plain long instead.
+        // `try_into` succeeds only for exactly eight bytes, which may be a plain long and not a framed value.
         match (format, bytes.try_into().map(i64::from_be_bytes)) {
             (Format::Auto, _) if !looks_framed => Err(Error::Unframed),
             (Format::Auto, Ok(long)) => self.decode_possible_long(origin, framing, long).await,
@@ -237,7 +238,8 @@ impl Codec {
         Ok(Decoded { schema_id: framing.number(), ..decoded })
     }
 
-    /// Looks up the schema of a format. `part` is `key` or `value`, and completes the topic's subject.
+    /// Creates the encoder for a format, after looking up its schema. `part` is `key` or `value`, as in the
+    /// subject `TOPIC-value`.
     pub async fn encoder(&self, format: &Format, topic: &str, part: &str) -> Result<Encoder, Error> {
         Ok(Encoder(match format {
             Format::Raw => Encoding::Raw,

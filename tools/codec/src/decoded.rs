@@ -11,7 +11,8 @@ pub struct Decoded {
     pub schema_id: Option<u32>,
     /// The full name of a Protobuf message.
     pub message: Option<String>,
-    /// One line. It is JSON, except for a UUID and a number that is not finite. An Avro union is its value alone.
+    /// The value on one line. It is JSON, except for a UUID and a number that is not finite. An Avro union is
+    /// printed without the name of its branch.
     pub text: String,
     /// `text` with the name of the branch in each union that has a choice, if there is such a union.
     pub with_branches: Option<String>,
@@ -32,7 +33,7 @@ impl Decoded {
         Ok(Self::new(scalar.name(), scalar.decode(bytes)?.to_string()))
     }
 
-    /// The text for people. Writing it gives the same value again.
+    /// The text with only the necessary names of union branches. Encoding it gives the same value again.
     pub fn exact_text(&self) -> &str {
         self.with_needed_branches.as_ref().unwrap_or(&self.text)
     }

@@ -10,7 +10,7 @@ use crate::json;
 use crate::scalar::Scalar;
 use crate::schema::Type;
 
-/// Writes one format. The default changes nothing.
+/// Encodes text in one format. The default encoder returns its input unchanged.
 #[derive(Debug, Clone, Default)]
 pub struct Encoder(pub(crate) Encoding);
 
@@ -36,12 +36,12 @@ impl Encoder {
         matches!(&self.0, Encoding::Typed { framing, .. } if !framing.is_empty())
     }
 
-    /// Whether its schema is a JSON Schema, which is not applied.
+    /// Whether the schema is a JSON Schema. It is not applied, so any valid JSON is accepted.
     pub fn checks_only_syntax(&self) -> bool {
         matches!(self.0, Encoding::Typed { kind: Type::Json, .. })
     }
 
-    /// Returns the text of which `bytes` are the encoding, apart from any framing.
+    /// Decodes a payload that has no framing. Returns `None` for the raw format, or if decoding fails.
     pub fn text_of(&self, bytes: &[u8]) -> Option<String> {
         let read = match &self.0 {
             Encoding::Raw => return None,
@@ -51,7 +51,7 @@ impl Encoder {
         read.ok().map(|decoded| decoded.text)
     }
 
-    /// Encodes a decoded text that was put into JSON. There, a UUID and a number that is not finite have quotes.
+    /// Encodes a value from a JSON document, where a UUID and a number that is not finite are in quotes.
     pub fn encode_json(&self, json: &str) -> Result<Bytes, Error> {
         match (&self.0, serde_json::from_str::<String>(json)) {
             (Encoding::Scalar(_), Ok(text)) => self.encode(text.into()),
@@ -59,7 +59,8 @@ impl Encoder {
         }
     }
 
-    /// Encodes a string from JSON input: as a string if the schema takes it, and otherwise as the text of a value.
+    /// Encodes a string from JSON input. It is encoded as a string if the schema accepts that, and is
+    /// otherwise parsed as the text of a value.
     pub fn encode_string(&self, text: String) -> Result<Bytes, Error> {
         if let Some(id) = any_schema_id(text.as_bytes())
             && self.is_framed()

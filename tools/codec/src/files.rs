@@ -68,7 +68,7 @@ impl Files {
     }
 }
 
-/// Compiles each file by its extension. Every file may use the types of the others of its kind.
+/// Compiles each file by its extension. A file may use the types of other files in the same language.
 fn compile_all(all: &[SchemaFile]) -> Result<Vec<(&SchemaFile, Schema)>, Error> {
     let paths: Vec<&Path> = all.iter().map(|file| &*file.path).collect();
     let mut documents = Vec::new();

@@ -21,7 +21,7 @@ pub enum Likeness {
     Different,
 }
 
-/// Two checksums of a value. `consume -o json` prints them, so the way to compute them must stay.
+/// Two checksums of a value. `consume -o json` prints them, so the algorithm must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The checksum with each number's exact value.

@@ -14,7 +14,7 @@ pub enum Format {
     /// The bytes as they are.
     #[default]
     Raw,
-    /// For reading: decodes Confluent's framing and the escapes in JSON, and leaves all else.
+    /// For reading: decodes Confluent's framing and `\u` escapes in JSON, and leaves other bytes unchanged.
     Auto,
     Scalar(Scalar),
     /// Confluent's framing: a schema id before the payload.

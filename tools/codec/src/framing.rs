@@ -31,7 +31,7 @@ impl<'a> Origin<'a> {
             .find_map(|suffix| self.header("apicurio.", suffix))
     }
 
-    /// The last header whose key is `prefix`, then `key` or `value`, then `suffix`.
+    /// The last header named `prefix` + `self.part` + `suffix`, such as `__value_schema_id`.
     fn header(&self, prefix: &str, suffix: &str) -> Option<&'a Header> {
         self.headers.iter().rfind(|header| {
             let middle =
@@ -100,7 +100,7 @@ impl<'a> Framing<'a> {
     }
 }
 
-/// The schema id, if the bytes seem to have Confluent's framing. Registries count from 1, in a signed integer.
+/// The schema id, if the bytes seem to have Confluent's framing. An id is a positive `i32`.
 pub fn schema_id(bytes: &[u8]) -> Option<u32> {
     Framing::in_prefix(bytes)?.number().filter(|id| id.cast_signed() > 0)
 }

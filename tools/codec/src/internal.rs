@@ -1,5 +1,5 @@
-//! Reads the records of `__consumer_offsets` and `__transaction_state`, by walking the field tables from which
-//! the coordinators' codecs are generated. The web UI and Kafka's tools each print the result in their way.
+//! Reads the records of `__consumer_offsets` and `__transaction_state`, by walking the field tables from
+//! which the coordinators' codecs are generated. The web UI and Kafka's tools format the result.
 
 use bytes::Bytes;
 use minikafka_wire::table::{Field, Table, Type};

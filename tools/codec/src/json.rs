@@ -1,4 +1,4 @@
-//! JSON as text. It is rewritten token by token, so that large numbers and the order of fields stay.
+//! Validates, parses and reformats JSON. Reformatting works on tokens, to keep large numbers and field order.
 
 use std::collections::HashSet;
 

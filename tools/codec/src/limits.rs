@@ -13,7 +13,7 @@ pub(crate) const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// How many direct and indirect references a schema may have.
 pub(crate) const MAX_SCHEMA_FILES: usize = 100;
 /// The time to fetch a schema together with its references. A timeout pauses the lookups for its subject. So
-/// do 100 failures in 10 s, or 3 for bytes that may be a long.
+/// do 100 failures in 10 s, or 3 failures if the bytes may be a plain long.
 pub(crate) const MAX_LOOKUP: Duration = Duration::from_secs(5);
 /// The length of a name or a namespace in a schema.
 pub(crate) const MAX_NAME_BYTES: usize = 255;

@@ -45,7 +45,7 @@ impl Schema {
         };
         let mut decoded = kind.decode(payload)?;
 
-        // The text does not say which message it is, which matters if writing would take it for another.
+        // The text does not name its message type. Warn if encoding it again would succeed with another type.
         if let Type::Protobuf(read) = &kind
             && let Ok(Type::Protobuf(written)) =
                 self.write_type(message, MapEntries::Counted, &mut Vec::new())

@@ -1,4 +1,4 @@
-//! Makes one admin call for each of many items, without waiting for a timeout for each of them.
+//! Makes one admin call for each of many items concurrently, and starts no more after the first timeout.
 
 use std::cell::OnceCell;
 

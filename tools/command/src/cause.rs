@@ -97,7 +97,7 @@ impl Connection {
     }
 
     /// Like [`Connection::brokers`], for flags from which a client has already been built. Ignores
-    /// `--command-config` unless it is a regular file, because building that client has drained a pipe.
+    /// `--command-config` unless it is a regular file, because a pipe cannot be read a second time.
     pub fn brokers_again(&self) -> Option<Brokers> {
         let flags = self.resolved().into_owned();
         let command_config = flags.command_config.clone().filter(|file| file.is_file());
@@ -105,7 +105,7 @@ impl Connection {
     }
 }
 
-/// Adds the cause to a failed outcome, as [`Failure::explained_by_brokers`] does outside a runtime.
+/// Adds the cause to a failed outcome, like [`Failure::explained_by_brokers`] but async and plaintext only.
 pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
     match outcome {
         Ok(value) => Ok(value),

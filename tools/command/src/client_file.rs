@@ -1,4 +1,4 @@
-//! Selects the settings of a client file that concern a command.
+//! Selects the settings of a `--command-config` file that apply to a command.
 //!
 //! One file often serves producers, consumers and admin tools. Each of Kafka's clients ignores the keys of the
 //! others, even where they would conflict.
@@ -6,12 +6,12 @@
 /// The kind of client that a command needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ClientKind {
-    /// It neither writes nor reads records.
+    /// A client that neither writes nor reads records.
     #[default]
     Admin,
-    /// It writes records outside transactions.
+    /// A client that writes records outside transactions.
     Producer,
-    /// It reads records.
+    /// A client that reads records.
     Consumer,
 }
 

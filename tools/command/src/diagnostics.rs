@@ -160,7 +160,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
         .map_err(|error| Failure::error(format!("{address} sent a malformed {route} response: {error}")))
 }
 
-/// Converts a broker's reason for refusing a query.
+/// Turns a broker's reason for refusing a query into a failure, with a hint if ACLs denied the query.
 fn refusal(message: &str) -> Failure {
     let failure = Failure::usage(message);
     let needed = [Permission::cluster(Operation::Describe)];

@@ -64,7 +64,7 @@ pub enum Declined {
     Denied,
 }
 
-/// Something that the cluster can explain.
+/// A write, read or group that a command worked on, and that an `explain` query can diagnose.
 #[derive(Debug)]
 pub(crate) enum Subject {
     /// A write with these `explain` parameters.

@@ -48,10 +48,10 @@ pub struct Lines {
     limit: usize,
     /// The number of the current line, counted from 1.
     number: u64,
-    /// The rest of an oversized line has yet to be discarded.
+    /// Whether the rest of an oversized line has yet to be discarded.
     skipping: bool,
     lone_cr: LoneCr,
-    /// The last line ended with a CR, so an LF that follows belongs to it.
+    /// Whether the last line ended with a CR, so that an LF that follows belongs to it.
     after_cr: bool,
 }
 

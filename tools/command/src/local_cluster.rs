@@ -83,7 +83,7 @@ impl LocalCluster {
     }
 }
 
-/// Whether this process may fall back to the cluster of its directory.
+/// Whether this process may fall back to the cluster in the default data directory.
 static MAY_FALL_BACK: AtomicBool = AtomicBool::new(false);
 
 /// Lets this process fall back to the cluster in the default data directory. Call it only if the user gave no
@@ -118,9 +118,9 @@ impl Connection {
     /// cluster, and no other cluster listens at the default addresses.
     pub(crate) fn resolved(&self) -> Cow<'_, Connection> {
         let Some(Choice::Local(cluster)) = self.choice() else { return Cow::Borrowed(self) };
-        // The local cluster's configuration file holds the admin's credentials. A user who passes their own
-        // login with `-X` must not get those, so the flags stay as they are if they already reach the
-        // cluster.
+        // The local cluster's configuration file holds the admin's credentials. If the user sets
+        // `security.protocol` with `-X` and the default addresses reach the cluster, the file is left out.
+        // With other addresses the file is used, and `-X` overrides its keys.
         let has_own_login = self.set.iter().any(|(key, _)| key == "security.protocol");
         if has_own_login && cluster.has_default_address() {
             return Cow::Borrowed(self);

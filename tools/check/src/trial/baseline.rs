@@ -13,7 +13,8 @@ use crate::observation::Observation;
 use crate::profile::commit_times;
 use crate::wait::wait_within;
 
-/// The baseline feeds this many records, or for [`BASELINE_TIME`], but at least [`BASELINE_ROUNDS`] rounds.
+/// The baseline feeds until it reaches this many records or [`BASELINE_TIME`], but at least
+/// [`BASELINE_ROUNDS`] rounds. A round has one record for each key.
 const BASELINE_RECORDS: u32 = 900;
 const BASELINE_TIME: Duration = Duration::from_secs(3);
 const BASELINE_ROUNDS: u32 = 4;
@@ -56,6 +57,7 @@ impl Trial<'_> {
         };
         self.wait_while_working("the application works off its input", || context.next_number() >= min_end)
             .await?;
+
         self.feeder.pause().await;
         let judged = first..context.next_number();
         let ends = context.records().ends();

@@ -57,8 +57,8 @@ impl Trial<'_> {
         Ok((judged, stall))
     }
 
-    /// Waits between two faults until every partition of every stage has advanced. Otherwise a kill in the second
-    /// fault would cure an application that the first has stopped in only some partitions.
+    /// Waits between two faults until every partition of every stage has advanced. The first fault may have
+    /// stalled only some partitions, and a kill during the second would hide that.
     pub(super) async fn wait_for_recovery(&self) -> Result<(), Error> {
         let healed = self.context.next_number();
         self.feeder.burst(1).await?;
@@ -152,8 +152,8 @@ impl Trial<'_> {
         Ok((judged, stall))
     }
 
-    /// Restarts a producer whose acknowledged records are missing after `--drain`, and waits once more. It
-    /// may have an outbox that it sends at its start.
+    /// Restarts a producer whose acknowledged records are missing after `--drain`, and waits once more. The
+    /// producer may keep unsent records in its own storage (an outbox), and send them when it starts.
     async fn restart_for_missing(&self, judged: &Range<u32>) -> Result<(), Error> {
         let pending = self.reader.read_pending().await.unwrap_or_default();
         if self.missing(judged).iter().all(|number| pending.contains(number)) {
@@ -252,7 +252,7 @@ impl Trial<'_> {
         }
     }
 
-    /// The fields that every stall has, for one that has lasted for `duration` until now.
+    /// Returns a stall that has lasted for `duration` until now. The caller fills in its symptom and records.
     pub(super) fn stall(&self, duration: Duration, earlier_crashes: u32) -> Stall {
         let expiry = self.cluster.token_endpoint().and_then(|it| it.last_expiry());
         Stall {
@@ -296,7 +296,7 @@ impl Trial<'_> {
         self.plan.purpose.first_fault().is_some() && self.plan.reference.expected(judged.end - 1).is_none()
     }
 
-    /// Whether these records have output, and all that they would have without a fault.
+    /// Whether these records have any output, and each has all the outputs that it has without a fault.
     pub(crate) fn has_usual_output(&self, numbers: Range<u32>) -> bool {
         let records = self.context.records();
         let is_usual = |(number, outputs): (u32, &Outputs)| {
@@ -305,7 +305,8 @@ impl Trial<'_> {
         records.outputs_of(numbers.clone()) > 0 && records.history.acknowledged_in(numbers).all(is_usual)
     }
 
-    /// Waits until no output is missing, or none of it has arrived for the time of `--drain`.
+    /// Waits until no output is missing, or no more has arrived for `--drain`. Then waits up to `--timeout`
+    /// for missing records that are still in a retry topic.
     pub(super) async fn wait_for_missing(&self, judged: &Range<u32>) {
         let lacks_reference = self.lacks_reference(judged);
         let unfinished = || {

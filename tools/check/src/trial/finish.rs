@@ -82,8 +82,8 @@ impl Trial<'_> {
         Ok(profile)
     }
 
-    /// Checks that the application's clients have disconnected. If the application outlives its command, no
-    /// kill would hit it.
+    /// Checks that the application's clients have disconnected. If the application outlived its command, the
+    /// faults that kill the command would have no effect.
     async fn confirm_stop(&self) -> Result<(), Error> {
         let options = self.options;
         let is_application = |it: &ClientActivity| {

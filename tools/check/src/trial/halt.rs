@@ -21,8 +21,8 @@ const ACKNOWLEDGED_ROUNDS: u32 = 4;
 
 impl Trial<'_> {
     /// Whether a producer that acknowledged everything in the baseline still refuses some records after
-    /// `--drain`. A client that is broken for one partition fails only some of the feeds, so its application
-    /// is not stuck.
+    /// `--drain`. A client that is broken for one partition refuses only some records, so this does not show
+    /// as a stall.
     pub(super) async fn keeps_refusing(&self) -> bool {
         let round = self.options.keys();
         let first = self.context.next_number();
@@ -39,7 +39,7 @@ impl Trial<'_> {
             && has_refusal()
     }
 
-    /// Like [`Trial::find_halt`], but after a stall it tries whether a restart cures it.
+    /// Like [`Trial::find_halt`], but after a stall it restarts the application to see whether that helps.
     pub(super) async fn watch_output(&self, first: u32, judged: &Range<u32>) -> Result<Option<Stall>, Error> {
         let Some(stall) = self.find_halt(first, judged).await else { return Ok(None) };
         self.restart_stuck(stall.duration).await?;
@@ -53,8 +53,8 @@ impl Trial<'_> {
         let limit = self.stall_limit(self.missing(judged).len() as u32);
         let crashes = self.supervisor.crashes.get();
 
-        // The order of the stages is unknown, so one pass over the inner topics may see the records through
-        // only one of them. With n topics, n passes cover any order.
+        // The order of the stages is unknown, so one pass over the inner topics may follow the records
+        // through only one stage. With n topics, n passes cover any order.
         let inner_topics: Vec<_> = self.profile.targets.inner_topics().collect();
         for topic in inner_topics.repeat(inner_topics.len()) {
             if let Some(stall) = self.find_stall_in(topic, judged, limit).await {

@@ -8,10 +8,10 @@
 //!
 //! The feeder, the output reader, the supervisor and the offset pollers run concurrently with all phases.
 //!
-//! An application is stuck after `--timeout` without progress, or after this sum if it is longer: its session
-//! or transaction timeout, its commit interval, and twice the time for a batch or the waiting input. A
-//! restart adds twice the time of the first start. Its output counts as ended if it delivers nothing for that
-//! long and for at least `--drain`. That also applies to runs without faults.
+//! An application is *stuck* if it makes no progress for `--timeout`. The limit is raised, if necessary, to
+//! the sum of its session or transaction timeout, its commit interval, and twice the time for a batch or the
+//! waiting input. A restart adds twice the time of the first start. The output counts as *ended* if nothing
+//! is delivered for that limit and for at least `--drain`, also in a run without faults.
 
 mod baseline;
 mod drain;
@@ -46,7 +46,7 @@ use crate::wait::{POLL_INTERVAL, wait_while_advancing, wait_within};
 use position::TopicOffsets;
 use promises::FaultStart;
 
-/// How long the application may rest, beyond its batch time, before it counts as done with its input.
+/// How long the application may produce no output, beyond its batch time, before it counts as idle.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most records that a busy application gets just before a fault.
 const MAX_WORK_AT_FAULT: u32 = 60;
@@ -75,7 +75,7 @@ impl Purpose {
     }
 }
 
-/// What a trial is for, and what earlier ones have shown.
+/// A trial's purpose, with the profile and the expected outputs that the runs without faults have shown.
 pub(crate) struct Plan<'a> {
     pub(crate) purpose: Purpose,
     pub(crate) profile: &'a Profile,
@@ -135,7 +135,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Calls `perform` for each step of the schedule, if there is one, on the warm application.
+    /// Runs all phases of the trial. `perform` injects the fault of one step of the schedule.
     pub(crate) async fn run(
         &self,
         seed: u64,
@@ -257,12 +257,12 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// Prepares the topics that the application has created itself, as the check's own topics were at the
-    /// start.
+    /// Prepares the topics that the application has created itself. The check's own topics were prepared in
+    /// the same way before the application started.
     ///
-    /// If a fault is aimed at a topic, their replicas are moved to the brokers that the fault expects. It
-    /// then waits for a commit in every partition of the topics that the application both writes and
-    /// consumes. Without one, `auto.offset.reset` would decide where to resume after a kill.
+    /// If a fault is aimed at a topic, it moves their replicas to the brokers that the fault expects. It then
+    /// waits for a commit in every partition of the topics that the application both writes and consumes.
+    /// Without one, `auto.offset.reset` would decide where to resume after a kill.
     async fn prepare_application_topics(&self) -> Result<(), Error> {
         let targets = &self.profile.targets;
         let created_by_application: Vec<_> =
@@ -280,7 +280,8 @@ impl<'a> Trial<'a> {
     }
 
     /// Pauses the feeder, and notes where the fault starts. If the step has a delay (`after`), input flows
-    /// for that long and ends with a burst, so that the fault meets a busy application. Otherwise it is idle.
+    /// for that long and ends with a burst, so that the fault meets a busy application. Otherwise it waits
+    /// until the application is idle.
     async fn prepare_for_fault(&self, step: &Step) -> Result<(), Error> {
         let first = self.context.next_number();
         if let Some(after) = step.after {
@@ -346,7 +347,7 @@ impl<'a> Trial<'a> {
         if has_happened { Ok(()) } else { Err(self.context.missed(what)) }
     }
 
-    /// Like [`Trial::wait_for`], for something that does not depend on the application.
+    /// Like [`Trial::wait_for`], but a timeout counts as a failure of the cluster, not of the application.
     pub(crate) async fn wait_for_cluster(
         &self,
         what: &str,

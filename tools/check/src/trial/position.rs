@@ -22,7 +22,7 @@ use crate::wait::POLL_INTERVAL;
 /// What the check last read about a topic whose offsets the application commits.
 #[derive(Default)]
 pub(super) struct TopicOffsets {
-    /// The highest offsets that each group has had. A commit that is retried late can move them back.
+    /// The highest offsets seen for each group. The current ones can be lower after a late retry of a commit.
     committed: BTreeMap<String, GroupOffsets>,
     /// The end offsets of the topic. `None` for the input, whose ends the feeder knows.
     ends: Option<GroupOffsets>,
@@ -165,7 +165,7 @@ impl Trial<'_> {
         self.position_in(&self.options.input)
     }
 
-    /// The offsets below which the application is done with `topic`. Of several groups, the slowest counts.
+    /// The offsets below which the application is done with `topic`. With several groups, the slowest counts.
     pub(crate) fn position_in(&self, topic: &str) -> GroupOffsets {
         let lower = |one: GroupOffsets, other: GroupOffsets| {
             one.into_iter()

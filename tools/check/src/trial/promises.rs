@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Trial;
 use crate::wait::POLL_INTERVAL;
 
-/// How long a record must stay missing, because the check reads the output a little late.
+/// How long a record must stay without output to count, because the check reads the output a little late.
 const READ_DELAY: Duration = Duration::from_millis(400);
 /// The limit on the commands of `--pending` and `--results`, which a broken destination may block too.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);

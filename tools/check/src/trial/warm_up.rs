@@ -9,7 +9,7 @@ use crate::diagnosis::Startup;
 use crate::error::Error;
 use crate::wait::{POLL_INTERVAL, wait_while_advancing};
 
-/// How long an obstacle must last before the user is told.
+/// How long an obstacle (a likely reason for the lack of output) must last before it is reported.
 const NOTICE_DELAY: Duration = Duration::from_secs(4);
 /// The shortest wait for the next partition's first output.
 const PARTITION_DELAY: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ impl Trial<'_> {
     async fn wait_for_first_output(&self) -> Result<(), Error> {
         let started = Instant::now();
         let is_baseline = matches!(self.plan.purpose, Purpose::Baseline);
-        // The advice for the current obstacle, when that appeared, and the advice that the user got last.
+        // `advice` describes the current obstacle, which appeared at `since`. `reported` was shown last.
         let mut advice = String::new();
         let mut since = started;
         let mut reported = String::new();

@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 use crate::budget::check_name;
 use crate::error::Error;
 
-/// The attribute that holds a field's default. The parser would expand a `default` without bounds.
+/// A field's `default` is renamed to this attribute, because `apache-avro` would expand it without a limit.
 pub(super) const DEFAULT: &str = "minikafka.default";
-/// The attributes that affect a value. Definitions that differ only in others, such as `doc`, are the same.
+/// The attributes that affect a value. Definitions that differ only in the rest, such as `doc`, are equal.
 const ATTRIBUTES: [&str; 9] =
     ["type", "fields", "items", "values", "symbols", "size", "logicalType", "precision", "scale"];
 
@@ -85,7 +85,7 @@ fn normalize(object: &mut Map<String, Value>, enclosing_namespace: &str) -> Resu
         _ => None,
     };
 
-    // Avro ignores an unknown logical type, but the parser would keep it as an attribute of these types.
+    // Avro ignores an unknown logical type, but `apache-avro` would keep it on these types.
     let ignores_logical_type = match text("type") {
         Some("fixed") => !matches!(text("logicalType"), Some("decimal" | "duration" | "uuid")),
         Some("array" | "map") => true,
@@ -142,7 +142,7 @@ pub(super) fn namespace_of(full_name: &str) -> &str {
     full_name.rsplit_once('.').map_or("", |(namespace, _)| namespace)
 }
 
-/// Spells a full name so that it means the same within every namespace.
+/// Spells a full name so that it means the same in every namespace: `Item` becomes `.Item`, and `a.B` stays.
 pub(super) fn absolute(full_name: &str) -> String {
     if full_name.contains('.') { full_name.to_owned() } else { format!(".{full_name}") }
 }

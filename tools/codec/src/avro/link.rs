@@ -1,7 +1,7 @@
 //! Finds the definition of each name that a schema uses. The order of the documents never matters.
 //!
-//! A name is looked up in its own document, then among the others' top-level types, and then among their
-//! nested types. Two different definitions at the same step are an error.
+//! A name is looked up in its own document, then among the top-level types of the other documents, and then
+//! among their nested types. Two different definitions at the same step are an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,8 +89,8 @@ impl<'a> Linker<'a> {
         Ok(name.clone())
     }
 
-    /// The documents that define `name`, and so must agree on it. A reference means a document whose
-    /// top-level type it is, so copies nested in other types count only if there is no such document.
+    /// The documents that define `name`, and so must agree on it. Documents that have it as their top-level
+    /// type take precedence. Copies nested in other types count only if there is no such document.
     fn definers(&self, name: &str) -> Vec<&'a Document> {
         let definers = self.all.iter().copied().filter(|document| document.definitions.contains_key(name));
         let (dedicated, containing): (Vec<_>, Vec<_>) =

@@ -1,4 +1,4 @@
-//! The text of the Avro types that JSON lacks: times, decimals, UUIDs and bytes.
+//! Formats and parses the Avro types that JSON lacks: times, decimals, UUIDs and bytes.
 
 use apache_avro::Schema;
 use apache_avro::schema::DecimalSchema;
@@ -11,7 +11,7 @@ use uuid::Uuid;
 /// The size of a decimal is limited, because converting it takes quadratic time.
 const MAX_DECIMAL_BYTES: usize = 512;
 const MAX_DECIMAL_DIGITS: usize = 1000;
-/// Times are counted in civil time, because jiff's instants end before the popular 9999-12-31.
+/// The Unix epoch as a civil `DateTime`. jiff's `Timestamp` ends before 9999-12-31, which is a common value.
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const SECOND_NANOS: i128 = 1_000_000_000;
 const DAY_NANOS: i128 = 86_400_000_000_000;
@@ -26,7 +26,7 @@ enum Calendar {
     Local,
 }
 
-/// A type that counts time in an integer.
+/// An Avro logical type that stores a date or time as an integer count of some unit.
 pub(super) struct Temporal {
     calendar: Calendar,
     unit_nanos: i128,

@@ -1,4 +1,4 @@
-//! Avro. `apache-avro` parses the schemas, and `read` and `write` go directly between bytes and JSON.
+//! Converts between Avro and JSON. `apache-avro` only parses the schemas, and `read` and `write` convert.
 //!
 //! A record must be walked along its schema to enforce the limits, and that walk is already the conversion.
 
@@ -33,8 +33,9 @@ impl AvroType {
         names::accept_any_name();
         let (root, definitions) = link::link(main, others)?;
 
-        // As fields of one record, the types are parsed in order and without recursion. The parser knows no forward
-        // references, so each name is first declared as an empty type, which its definition then replaces.
+        // Make all types the fields of one record, so that they are parsed in order and without recursion.
+        // The parser does not support forward references, so each name is first declared as an empty type,
+        // which its definition then replaces.
         let declarations: Vec<Value> =
             definitions.iter().map(|it| json!({"type": "fixed", "name": it["name"], "size": 0})).collect();
         let types = declarations.into_iter().chain(definitions).chain([root]);

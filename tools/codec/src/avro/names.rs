@@ -1,5 +1,6 @@
-//! Makes `apache-avro` accept names that the specification forbids, such as `shop-db.orders` or `größe`. The usual
-//! libraries register them, a reader cannot change them, and they do not affect the bytes.
+//! Makes `apache-avro` accept names that the specification forbids, such as `shop-db.orders` or `größe`.
+//! Common libraries register schemas with such names, a consumer cannot change them, and they do not affect
+//! the bytes.
 
 use apache_avro::AvroResult;
 use apache_avro::validator::{self, EnumSymbolNameValidator, RecordFieldNameValidator, SchemaNameValidator};

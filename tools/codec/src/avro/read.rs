@@ -20,7 +20,7 @@ use crate::varint;
 #[derive(Clone, Copy)]
 enum Naming {
     Never,
-    /// Where the value alone would be written back to another branch, or as another value.
+    /// Where encoding the value alone would select another branch, or give another value.
     WhereNeeded,
     /// In every union that is more than an optional value.
     Always,
@@ -118,7 +118,7 @@ impl<'a> Reader<'a> {
         self.has_ambiguous_union = true;
         let is_named = match self.naming {
             Naming::Never => false,
-            // A name is never wrong, so it is also given where finding out would take too long.
+            // Naming the branch is always correct, so do that if the test exceeds its budget.
             Naming::WhereNeeded => {
                 self.avro.needs_name(branches, index, text, &mut self.trial_budget).unwrap_or(true)
             }

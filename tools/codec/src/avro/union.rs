@@ -1,5 +1,5 @@
-//! Which branch of a union a JSON value means. Reading and writing share this, so that a printed value is written
-//! back into the same branch.
+//! Decides which branch of a union a JSON value means. Reading and writing share this, so that a printed
+//! value is written back into the same branch.
 
 use apache_avro::Schema;
 use serde_json::Value;
@@ -15,7 +15,8 @@ pub(super) enum Spelling {
     Plain,
     /// `{"NAME": value}`, with the name of [`branch_name`].
     Named,
-    /// `{"bytes": "2"}` for a decimal. In Avro's own JSON those are its bytes, and not its digits.
+    /// A decimal under the name of the type that stores it, as in `{"bytes": "2"}`. In Avro's own JSON, that
+    /// string holds the decimal's bytes and not its digits.
     StoredDecimal,
 }
 

@@ -29,7 +29,7 @@ impl AvroType {
         Ok(writer.out)
     }
 
-    /// Whether `text`, a value of the branch `index`, would be written as something else without the branch's name.
+    /// Whether `text`, a value of branch `index`, needs the branch's name to encode to the same value.
     pub(super) fn needs_name(
         &self,
         branches: &[Schema],
@@ -128,8 +128,8 @@ impl Writer<'_> {
             self.out.truncate(start);
         }
 
-        // No branch fits, so report the most useful error. That of a branch which the user named is best, and
-        // that of the `null` branch is worst.
+        // No branch fits, so report the most useful error. Prefer the error of a branch that the user named,
+        // and avoid the error of the `null` branch.
         let most_useful = problems.into_iter().max_by_key(|(candidate, _)| {
             (candidate.spelling != Spelling::Plain, !matches!(candidate.schema, Schema::Null))
         });

@@ -1,7 +1,7 @@
-//! `google.protobuf.Any`, whose payload has a type that the schema need not import.
+//! Handles `google.protobuf.Any`, whose payload may have a type that the schema does not import.
 //!
-//! prost-reflect fails a whole message for one payload of an unknown type. Such an `Any` is therefore shown within a
-//! `minikafka.Unknown`, which has the same two fields, and is taken out again for writing.
+//! prost-reflect fails a whole message for one payload of an unknown type. Decoding therefore wraps such an
+//! `Any` in a `minikafka.Unknown`, which has the same two fields. Encoding unwraps it again.
 
 use std::collections::BTreeSet;
 

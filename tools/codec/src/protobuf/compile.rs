@@ -16,7 +16,7 @@ use crate::budget::{SchemaBudget, check_name};
 use crate::error::Error;
 use crate::limits::MAX_DEPTH;
 
-/// Compiles `text` as the file `name`. `import` returns the text of an imported file, if it has it.
+/// Compiles `text` as the file `name`. `import` returns the text of an imported file, or `None`.
 pub(crate) fn compile(
     name: &str,
     text: String,
@@ -26,7 +26,7 @@ pub(crate) fn compile(
     let find = move |name: &str| if name == root { Ok(Some(text.clone())) } else { import(name) };
     let mut compiler = Compiler::with_file_resolver(Resolver { find, budget: RefCell::default() });
     compiler.open_file(name).map_err(|error| match error.file() {
-        // Only this form has the line and column.
+        // Only the `Debug` output has the line and column.
         Some(_) => Error::invalid(format_args!("{error:?}")),
         None => Error::invalid(error),
     })?;
@@ -106,8 +106,8 @@ fn check_package(file: &FileDescriptorProto) -> Result<(), Error> {
     check_name(file.package().len())
 }
 
-/// Refuses a map entry that is not a valid key and a value. A map may be spelt out as a message with `option
-/// map_entry`. prost-reflect panics if that has another shape.
+/// Refuses a map entry that does not consist of a valid key and a value. A schema may declare the entry
+/// itself, as a message with `option map_entry`, and prost-reflect panics if it has another shape.
 fn check_map_entries(messages: &[DescriptorProto]) -> Result<(), Error> {
     let is_key = |it: &FieldDescriptorProto| {
         it.type_name.is_none()

@@ -28,8 +28,8 @@ pub(super) fn from_base64(name: &str, text: &str) -> Result<Option<FileDescripto
     Ok(Some(file))
 }
 
-/// Checks the depth, the size and the names of a descriptor. It also refuses an option that is still text:
-/// protoc leaves none, and the compiler would recurse into it without a limit.
+/// Checks the depth, the size and the names of a descriptor. It also refuses an uninterpreted option. protoc
+/// never leaves one, and protox would recurse into it without a limit.
 fn check_limits(part: &mut DynamicMessage, budget: &mut Budget, depth: usize) -> Result<(), Error> {
     budget.spend_values(1, depth)?;
     if part.descriptor().name() == "UninterpretedOption" {

@@ -1,5 +1,6 @@
-//! The part of the framing that says which of a file's messages a record holds: a count, then an index for each level
-//! of nesting. A count of zero means the first message.
+//! Reads and writes the *message indexes* of Confluent's framing, which say which of a file's messages a
+//! record holds. They are a count, then an index for each level of nesting. A count of zero means the first
+//! message.
 //!
 //! Writers disagree on the index of a nested message, because protoc declares a hidden message for each map:
 //!
@@ -19,7 +20,7 @@ use super::read::{decode, fits};
 use crate::error::Error;
 use crate::varint;
 
-/// Whether the index that is written counts the hidden messages of maps.
+/// Whether a written index counts the hidden entry message that protoc declares for each map.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum MapEntries {
     /// As in the code that protoc generates from a file.
@@ -28,7 +29,7 @@ pub(crate) enum MapEntries {
     Skipped,
 }
 
-/// Consumes the indexes at the start of `bytes`, and returns the messages that they may mean, at least one.
+/// Consumes the indexes at the start of `bytes`, and returns the one or more messages that they may mean.
 pub(crate) fn read_indexes(
     file: &FileDescriptor,
     bytes: &mut &[u8],

@@ -1,4 +1,4 @@
-//! Protobuf. `protox` compiles the schemas, and `prost-reflect` converts between bytes and JSON.
+//! Converts between Protobuf and JSON with `prost-reflect`, after compiling the schemas with `protox`.
 
 mod any;
 mod built_in;

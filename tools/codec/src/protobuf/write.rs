@@ -1,4 +1,4 @@
-//! Turns JSON into a Protobuf message, and refuses what Google's libraries would.
+//! Turns JSON into a Protobuf message, and refuses the input that Google's libraries refuse.
 
 use std::collections::HashSet;
 
@@ -17,8 +17,9 @@ pub(crate) fn encode(descriptor: &MessageDescriptor, json: Parsed) -> Result<Vec
     input::adapt(&Kind::Message(descriptor.clone()), &mut value);
     let mut message = convert(descriptor, &value).map_err(|error| error.at(descriptor.full_name()))?;
 
-    // Only floating-point fields may take a number that lost digits in parsing. To find any other, each such
-    // number is replaced with "NaN", which no integer field accepts, and the value is converted again.
+    // Only floating-point fields may take a number that lost digits in parsing. To find one in another field,
+    // each such number is replaced with "NaN", which no integer field accepts, and the value is converted
+    // again.
     if !rounded.is_empty() {
         replace_with_nan(&mut value, &rounded);
         convert(descriptor, &value).map_err(|_| {

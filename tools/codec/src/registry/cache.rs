@@ -27,7 +27,7 @@ pub(crate) struct Lookup {
 /// How likely the bytes are to have a schema at all.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Certainty {
-    /// The bytes are taken to be framed.
+    /// The bytes are assumed to come with a schema id.
     Framed,
     /// The bytes are a value that may well be a number.
     GuessedValue,

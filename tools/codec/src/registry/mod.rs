@@ -1,6 +1,7 @@
 //! Fetches the schemas of a registry with Confluent's API. It never changes the registry.
 //!
-//! Lookups run as tasks. Their caller may be a blocking thread, where a timer would panic when the runtime shuts down.
+//! Lookups run as tokio tasks, because their caller may be a blocking thread, where a timer would panic when
+//! the runtime shuts down.
 
 mod cache;
 mod servers;
@@ -142,7 +143,8 @@ impl Registry {
         let payloads = self.payloads.clone();
         let compile = tokio::task::spawn_blocking(move || {
             if root.schema_type == Some(Kind::Protobuf) {
-                // Of several versions of an import, the latest has the most fields. Their numbers do not change.
+                // If an import has several versions, take the latest. It has the most fields, and field
+                // numbers do not change.
                 let import = move |name: &str| {
                     let versions = references.iter().filter(|(reference, _)| reference.name == name);
                     Ok(versions.max_by_key(|(reference, _)| reference.version).map(|(_, text)| text.clone()))
@@ -176,8 +178,8 @@ impl Registry {
         let path = format!("/schemas/ids/{id}");
         let path_with_subject = format!("{path}?subject={}", utf8_percent_encode(subject, ESCAPED));
         match self.servers.get(&path_with_subject, budget).await {
-            // The schema may have another subject, or this one may be forbidden. Without one,
-            // the registry looks in its default context.
+            // The schema may belong to another subject, or access to this subject may be denied. Retry
+            // without a subject, which makes the registry look in its default context.
             Err(Error::Registry(error)) if !error.is_retriable() && context_of(subject).is_none() => {
                 self.servers.get(&path, budget).await
             }
@@ -197,7 +199,7 @@ impl Registry {
             if texts.iter().any(|(known, _)| *known == reference) {
                 continue;
             }
-            // Old records outlive the soft deletion of their schemas.
+            // Include soft-deleted versions, because old records may still use them.
             let path =
                 format!("{}?deleted=true", version_path(&reference.subject, &reference.version.to_string()));
             let found: Document = self.servers.get(&path, budget).await?;

@@ -67,8 +67,9 @@ impl Servers {
         }
     }
 
-    /// Tries each server once, until one responds. The servers share the time of one lookup, so that a silent
-    /// one leaves some for the next. `is_busy` is set if all have failed and one of them was busy.
+    /// Tries each server once, until one responds. The servers share the time of one lookup, so that an
+    /// unresponsive server leaves time for the next. `is_busy` is set if all have failed and one of them was
+    /// busy.
     async fn try_each<T: DeserializeOwned>(
         &self,
         path: &str,

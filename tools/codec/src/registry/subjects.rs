@@ -17,7 +17,7 @@ use crate::limits::MAX_GUESS;
 
 const MAX_CACHED_RESPONSES: usize = 1000;
 
-/// What is kept of a response.
+/// The cached summary of a response.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Evidence {
     /// The request succeeded. If the response is a list, the fields tell which kinds of subject it has.
@@ -31,7 +31,7 @@ pub(super) enum Evidence {
 }
 
 impl Registry {
-    /// Whether the subject is registered, or `None` if the registry does not say.
+    /// Whether the subject is registered, or `None` if the request fails or times out.
     pub(crate) async fn has_subject(self: &Arc<Self>, subject: &str) -> Option<bool> {
         match self.evidence(version_path(subject, "latest")).await {
             Evidence::Found { .. } => Some(true),
