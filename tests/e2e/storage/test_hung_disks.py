@@ -351,3 +351,17 @@ def test_groups_are_listed_behind_a_slow_commit(patient):
         pool.submit(group.commit, "other", 2)
         await_call(trace)
         assert [it["GroupId"] for it in ask(group.node, "ListGroups", 3, {})["Groups"]] == [group.name]
+
+
+def test_hung_syncs_make_room_for_a_sync_that_was_queued_behind_them():
+    timers = TIMERS | {"broker.session.timeout.ms": 5000}
+    with Cluster("--controllers=1", "--brokers=1", timers=timers) as c, contextlib.ExitStack() as stack:
+        # A broker runs 16 syncs at once.
+        hung = [c.create(f"hung{it}", [[1]], flush_messages=1) for it in range(16)]
+        c.create("other", [[1]], flush_messages=1)
+        files = [segment(c.brokers[1], it) for it in hung]
+        trace = stack.enter_context(failing_calls(c.brokers[1], files, "fdatasync", FOREVER))
+        for topic in hung:
+            stack.enter_context(Pipeline(c)).send(topic)
+        eventually("all syncs have started", lambda: trace.read_text().count("fdatasync(") == len(hung), 30)
+        assert write(c, "other") == 0
