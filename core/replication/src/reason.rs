@@ -112,6 +112,8 @@ impl fmt::Display for UncommittedWrite {
 
         if members < needed {
             write!(f, "the ISR has {members} members and {needed} are needed")?;
+        } else if self.lacking.is_empty() {
+            f.write_str("waiting for the leader's sync (flush.messages), or for a replica to join the ISR")?;
         } else {
             write!(f, "waiting for {}", LaggingReplicas(&self.lacking))?;
         }

@@ -36,3 +36,10 @@ def test_a_failed_sync_acknowledges_nothing(log):
         response = raw.produce(log.name, b"v", acks=1)
         assert response == "closed" or response[0] == ErrorCode.KAFKA_STORAGE_ERROR
         log.broker.gone()
+
+
+def test_a_write_that_times_out_in_its_sync_says_so(log):
+    with syncs_with(log, "delay_enter=3600s"), contextlib.closing(Raw(log.broker)) as raw:
+        code, _, message = raw.produce(log.name, b"v", timeout=200)
+    assert code == ErrorCode.REQUEST_TIMED_OUT
+    assert "the leader's sync (flush.messages)" in message
