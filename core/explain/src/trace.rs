@@ -162,8 +162,8 @@ pub fn merge_trace(mut steps: Vec<Step>) -> Trace {
 
 /// Returns whether a batch is complete, and a summary of its progress.
 fn summarize_batch(steps: &[Step], topic: &str, partition: i32, base: Offset) -> (bool, String) {
-    let in_partition = steps.iter().filter(|step| step.topic == topic && step.partition == partition);
-    let events = Vec::from_iter(in_partition.map(|step| &step.what));
+    let mut in_partition = steps.iter().filter(|step| step.topic == topic && step.partition == partition);
+    let events = Vec::from_iter(in_partition.clone().map(|step| &step.what));
     let appended = events.iter().find_map(|event| match event {
         StepKind::Appended { base_offset, last_offset, isr, .. } if *base_offset == base => {
             Some((*last_offset, isr))
@@ -182,8 +182,8 @@ fn summarize_batch(steps: &[Step], topic: &str, partition: i32, base: Offset) ->
     }
 
     // The leader is in the ISR but sends no acknowledgement.
-    let leader = steps.iter().find_map(|step| match &step.what {
-        StepKind::Appended { .. } if step.topic == topic => {
+    let leader = in_partition.find_map(|step| match step.what {
+        StepKind::Appended { base_offset, .. } if base_offset == base => {
             step.node.strip_prefix("broker ")?.parse().ok().map(BrokerId)
         }
         _ => None,
@@ -257,6 +257,13 @@ mod tests {
         ]);
         assert!(!trace.complete);
         assert_eq!(trace.end, ["t-0 offset 5 is not committed: broker 3 has not fetched it."]);
+    }
+
+    #[test]
+    fn each_partition_has_its_own_leader() {
+        let other = Step { partition: 1, node: "broker 2".to_owned(), ..appended() };
+        let end = &merge_trace(vec![appended(), other]).end[1];
+        assert!(end.contains("broker 1 has not") && !end.contains("broker 2"), "{end}");
     }
 
     #[test]
