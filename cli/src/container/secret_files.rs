@@ -19,8 +19,9 @@ const VARIABLES: [(&str, &str); 5] = [
 
 /// Translates the [`VARIABLES`] into config keys, if any listener uses TLS.
 pub(super) fn apply(sources: &mut Sources) -> Result<(), String> {
+    let controller_listeners = sources.key("controller.listener.names").unwrap_or_default();
     let uses_tls = !sources.listeners_with(SecurityProtocol::uses_tls).is_empty()
-        || sources.key("controller.listener.names").is_some_and(|names| sources.protocol(&names).uses_tls());
+        || controller_listeners.split(',').any(|name| sources.protocol(name.trim()).uses_tls());
     // Apache's and Confluent's images require these files if an advertised listener's name ends in `SSL`.
     // They require the trust store only if, in addition, clients are asked for certificates. A required file
     // always sets its key. Any other file sets it only if the key is unset and the file exists.

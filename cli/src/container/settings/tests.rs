@@ -359,6 +359,14 @@ fn secret_files_become_settings() {
 }
 
 #[test]
+fn secret_files_serve_any_of_several_controller_listeners() {
+    let env = "PROCESS_ROLES=broker NODE_ID=1 CONTROLLER_QUORUM_VOTERS=2@c:1 CONTROLLER_LISTENER_NAMES=C,D \
+        LISTENERS=A://:1 LISTENER_SECURITY_PROTOCOL_MAP=A:PLAINTEXT,C:SSL,D:SSL SSL_TRUSTSTORE_FILENAME=t";
+    let settings = container(env, &[("etc/kafka/secrets/t", "")]).unwrap();
+    assert_eq!(line(&settings, "ssl.truststore.location"), Some("/etc/kafka/secrets/t"));
+}
+
+#[test]
 fn bitnamis_default_user_exists_only_without_any_other() {
     let start = |env: &str| {
         let jaas =
