@@ -345,6 +345,14 @@ def test_numbers_at_the_end_of_their_range_get_an_error(node):
         assert error in result.output
 
 
+def test_an_upgrade_to_a_release_leaves_out_the_features_that_it_lacks(node):
+    upgrade = "kafka-features --bootstrap-server", node.kafka, "upgrade", "--release-version", "4.0"
+    lines = minikafka(*upgrade, "--dry-run", code=1).stdout.splitlines()
+    # Kafka's tool requests the same four.
+    requested = ["group.version", "kraft.version", "metadata.version", "transaction.version"]
+    assert [line.removeprefix("Can not upgrade ").split()[0] for line in lines] == requested
+
+
 def test_a_position_before_the_end_is_never_before_the_log_start(node, topic):
     minikafka("produce", topic, bootstrap=node.kafka, stdin=b"a\nb\nc\n")
     request = {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": 2}]}]}

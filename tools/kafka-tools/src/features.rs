@@ -250,7 +250,9 @@ fn updates(parsed: &Parsed) -> Result<Vec<(String, i16)>, Stop> {
         }
         let version = metadata_version(release)?;
         wanted.push((METADATA_VERSION.to_owned(), version));
-        wanted.extend(release_levels(version).map(|(name, level)| (name.to_owned(), level)));
+        // Level 0 means that the release lacks the feature. Only a downgrade can request that level.
+        let levels = release_levels(version).filter(|(_, level)| *level > 0 || verb != "upgrade");
+        wanted.extend(levels.map(|(name, level)| (name.to_owned(), level)));
     }
     if let Some(version) = parsed.value("--metadata") {
         out(" `metadata` flag is deprecated and may be removed in a future release.");
