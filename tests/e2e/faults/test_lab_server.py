@@ -242,6 +242,15 @@ def test_a_container_outlives_only_the_exits_that_the_lab_causes(tmp_path):
         lab.until("the node is silent", lambda t: t["nodes"]["1"]["state"] == "silent")
 
 
+def test_a_rule_that_reaches_no_broker_is_not_kept():
+    flags = ["--lab", "--listen", "127.0.0.1:0", "--agents", "127.0.0.1:0"]
+    with process("ui", *flags, stdout=subprocess.PIPE) as server:
+        lab = Lab(server.stdout.readline().split()[-1])
+        rule = {"api": "Produce", "error": "INVALID_RECORD", "for_ms": 600_000}
+        assert b"no broker is running" in lab.open("POST", "/v1/lab/rules", rule).read()
+        assert lab.call("GET", "/v1/lab/rules")["rules"] == []
+
+
 def test_the_rate_of_no_topics_has_no_sign() -> None:
     with Cluster("--lab", "--brokers", "1", "--controllers", "1") as cluster:
         assert '"records_per_s": 0.0' in json.dumps(Lab.of(cluster).call("GET", "/v1/topics"))

@@ -190,23 +190,21 @@ impl Rules {
         self.find_brokers().await;
         let id = self.state.lock().insert(rule, self.hub.now())?;
 
-        // The rule is withdrawn if a running broker fails to accept it, or if every broker fails. An error
+        // The rule is withdrawn if a running broker fails to accept it, or if no broker accepts it. An error
         // from a broker that is down is tolerated, because that broker gets the rule when it returns.
         let results = self.exchange_with_all().await;
         let is_accepted = results.iter().any(Result::is_ok);
         let is_from_running_broker =
             |error: &Error| matches!(error, Error::Node(id, _) if self.hub.lock().view.responds(*id));
         let mut errors = results.into_iter().filter_map(Result::err);
-        if let Some(error) = errors.find(|error| !is_accepted || is_from_running_broker(error)) {
+        let error = errors.find(|error| !is_accepted || is_from_running_broker(error));
+        if error.is_some() || !is_accepted {
             self.clear(Some(id)).await?;
-            return Err(error);
+            return Err(error.unwrap_or(Error::NoBroker));
         }
 
         let status = self.state.lock().entries.get(&id).map(|it| it.status(id, self.hub.now()));
-        match status {
-            Some(status) if is_accepted => Ok(status),
-            _ => Err(Error::NoBroker),
-        }
+        status.ok_or(Error::NoBroker)
     }
 
     pub(super) fn list(&self) -> Vec<RuleStatus> {
