@@ -54,11 +54,14 @@ impl DirLock {
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);
         let mut file = options.open(dir.join(LOCK_FILE)).map_err(failed)?;
-        if rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        let locked = rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive);
+        if locked == Err(rustix::io::Errno::WOULDBLOCK) {
             let mut text = String::new();
             let holder = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
             return Err(DirLockError::Held { dir: dir.to_owned(), holder });
         }
+        locked.map_err(io::Error::from).map_err(failed)?;
+
         file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
         // Ignore a failure. The pid is only for an error message, and a node must start on a full disk.
         let _ = writeln!(file, "{}", std::process::id());

@@ -4,10 +4,11 @@ import contextlib
 
 import cluster as lab
 import disk_faults
+import pytest
 from clients import Raw, read_all
 from disk_faults import write_until_refused
 from error_codes import ErrorCode
-from runner import minikafka
+from runner import minikafka, run_program
 from standalone import Standalone
 
 
@@ -49,3 +50,26 @@ def test_a_power_loss_drops_only_unsynced_records():
         node.ready()
         assert len(read_all(c.bootstrap, "synced")) == 1
         assert len(read_all(c.bootstrap, "unsynced")) == 0
+
+
+@pytest.mark.parametrize("command", ["up", "broker"])
+def test_a_file_system_without_locks_is_not_taken_for_another_process(tmp_path, command):
+    base = lab.free_base()
+    config = tmp_path / "broker.properties"
+    config.write_text(
+        f"process.roles=broker\nnode.id=1\nlog.dirs={tmp_path}/data\nlisteners=PLAINTEXT://127.0.0.1:{base}\n"
+        "controller.listener.names=CONTROLLER\n"
+        f"controller.quorum.voters=2@127.0.0.1:{base + 100}\nminikafka.http.listen=127.0.0.1:{base + 200}\n"
+    )
+    flags = {"up": ["--base-port", base, "--data-dir", tmp_path / "data"], "broker": ["--config", config]}
+    strace = ["strace", "-f", "-o", tmp_path / "calls", "-e", "inject=flock:error=ENOLCK"]
+    failed = run_program(*strace, lab.BINARY, command, *flags[command], code=1)
+    assert "No locks available" in failed.output and "in use" not in failed.output
+
+
+@pytest.mark.parametrize("flags", [[], ["--fresh"]], ids=["resumed", "fresh"])
+def test_up_starts_after_its_first_write_was_interrupted(tmp_path, flags):
+    (tmp_path / "minikafka-up.tmp").write_text('{"form')
+    with lab.Cluster("--combined", "--brokers=1", *flags, data=tmp_path) as c:
+        assert c.create("t", [[1]])
+    assert not (tmp_path / "minikafka-up.tmp").exists()

@@ -18,6 +18,8 @@ use crate::error::Error;
 use crate::layout::{Node, Role, Shape};
 
 const MANIFEST: &str = "minikafka-up.json";
+/// What remains if [`write_atomically`] is interrupted while it writes the manifest.
+const UNFINISHED_MANIFEST: &str = "minikafka-up.tmp";
 const LOCK: &str = "minikafka-up.lock";
 const GITIGNORE: &str = ".gitignore";
 const CONFIG: &str = "config";
@@ -111,7 +113,8 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
         names => names.map_err(Error::at(directory))?,
     };
     if !names.iter().any(|name| name == MANIFEST) {
-        return match names.into_iter().find(|name| name != LOCK && name != GITIGNORE) {
+        let is_ours = |name: &str| [LOCK, UNFINISHED_MANIFEST, GITIGNORE].contains(&name);
+        return match names.into_iter().find(|name| !is_ours(name)) {
             None => Ok(None),
             Some(entry) => Err(Error::ForeignDirectory { path: directory.to_owned(), entry }),
         };
@@ -152,10 +155,12 @@ impl DataDir {
         }
 
         let mut lock = OpenOptions::new().append(true).create(true).open(path.join(LOCK)).map_err(failed)?;
-        if rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
+        let locked = rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive);
+        if locked == Err(rustix::io::Errno::WOULDBLOCK) {
             let pid = fs::read_to_string(path.join(LOCK)).ok().and_then(|text| text.trim().parse().ok());
             return Err(Error::Locked { path, pid });
         }
+        locked.map_err(io::Error::from).map_err(Error::at(&path.join(LOCK)))?;
         lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(failed)?;
 
         // A node of an earlier cluster may still run without its supervisor. It then holds its own lock.
@@ -176,7 +181,7 @@ impl DataDir {
     pub(crate) fn clear(&self) -> Result<(), Error> {
         let failed = Error::at(&self.path);
         let mut names = entry_names(&self.path).map_err(failed)?;
-        names.retain(|name| ![LOCK, MANIFEST, GITIGNORE].contains(&name.as_str()));
+        names.retain(|name| ![LOCK, MANIFEST, UNFINISHED_MANIFEST, GITIGNORE].contains(&name.as_str()));
         let secure = is_secured(&self.path)?;
         let is_ours = |name: &str| name == CONFIG || is_node_directory(name) || (secure && name == SECURITY);
         if let Some(foreign) = names.iter().find(|name| !is_ours(name)) {
