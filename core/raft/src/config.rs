@@ -23,9 +23,9 @@ impl Span {
 
 /// Raft timeouts. The `controller.quorum.*` keys override the defaults.
 ///
-/// The timeouts that detect a silent peer have Kafka's defaults, so a leader keeps its role over a link with
-/// a round trip of 1.8 s. A leader that stops or crashes closes its connections. Its followers then wait only
-/// for the backoff, which is shorter than Kafka's.
+/// The timeouts that detect a silent peer have Kafka's defaults, 2 s and more, so a leader keeps its role over
+/// a link with a round trip of 1.8 s. A leader that stops or crashes closes its connections. Its followers
+/// then wait only for the backoff, which is shorter than Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
     /// The longest interval between the leader's messages to each follower.

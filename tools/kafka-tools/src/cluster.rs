@@ -64,13 +64,15 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
 }
 
 fn settings(parsed: &Parsed) -> Result<Settings, Stop> {
-    let path = parsed.renamed("--config", "--command-config")?.pop();
+    // If the flag is given several times, the last value counts.
+    let config_path = parsed.renamed("--config", "--command-config")?.pop();
+    // `main` has checked that one of the two is given, so a missing server means `--bootstrap-controller`.
     let servers =
         parsed.value("--bootstrap-server").ok_or_else(|| Stop::Terse(NO_KAFKA_CONTROLLER.to_owned()))?;
     Ok(Settings {
         own: vec![("client.id".to_owned(), "adminclient-1".to_owned())],
         servers: servers.to_owned(),
-        file: path.map(properties).transpose()?.unwrap_or_default(),
+        file: config_path.map(properties).transpose()?.unwrap_or_default(),
     })
 }
 
@@ -90,10 +92,12 @@ fn run(parsed: &Parsed, id: Option<BrokerId>) -> Result<(), Stop> {
             }
             ("list-endpoints", _) => {
                 let mut cluster = admin.describe_cluster().await.map_err(failed("listNodes"))?;
-                cluster.nodes.retain(|_, it| it.fenced != Some(true) || parsed.has(FENCED.names[0]));
+                let include_fenced = parsed.has("--include-fenced-brokers");
+                cluster.nodes.retain(|_, node| include_fenced || node.fenced != Some(true));
                 print_endpoints(&cluster);
             }
             ("api-versions", _) => print_versions(admin.api_versions().await.map_err(failed("listNodes"))?),
+            // Only `unregister-controller` is left, because the parser requires `--id` for `unregister`.
             _ => {
                 let text = "minikafka's controllers do not register; use `minikafka quorum remove ID`";
                 return Err(Stop::Terse(text.to_owned()));
@@ -104,6 +108,7 @@ fn run(parsed: &Parsed, id: Option<BrokerId>) -> Result<(), Stop> {
 }
 
 /// Returns a function that converts the error of an admin call to Java's `ExecutionException` and its cause.
+/// `call` is the name that the Java client gives the call in its messages.
 fn failed(call: &'static str) -> impl Fn(Error) -> Stop {
     move |error| {
         let cause = Exception::of_call(call, &error);

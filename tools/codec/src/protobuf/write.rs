@@ -12,14 +12,14 @@ use super::{any, input};
 use crate::error::Error;
 use crate::json::Parsed;
 
+/// Encodes a JSON value as a message of the type `descriptor`.
 pub(crate) fn encode(descriptor: &MessageDescriptor, json: Parsed) -> Result<Vec<u8>, Error> {
     let Parsed { mut value, rounded } = json;
     input::adapt(&Kind::Message(descriptor.clone()), &mut value);
     let mut message = convert(descriptor, &value).map_err(|error| error.at(descriptor.full_name()))?;
 
-    // Only floating-point fields may take a number that lost digits in parsing. To find one in another field,
-    // each such number is replaced with "NaN", which no integer field accepts, and the value is converted
-    // again.
+    // Only floating-point fields may take a number that lost digits in parsing. Each such number is replaced
+    // with "NaN", and the value is converted again. That fails if one of the numbers is in an integer field.
     if !rounded.is_empty() {
         replace_with_nan(&mut value, &rounded);
         convert(descriptor, &value).map_err(|_| {
@@ -28,7 +28,7 @@ pub(crate) fn encode(descriptor: &MessageDescriptor, json: Parsed) -> Result<Vec
         })?;
     }
 
-    finish(&mut message)?;
+    check_and_unwrap(&mut message)?;
     Ok(message.encode_to_vec())
 }
 
@@ -46,18 +46,21 @@ fn convert(descriptor: &MessageDescriptor, value: &Value) -> Result<DynamicMessa
 }
 
 /// Checks each message, also within an `Any`, and unwraps the payloads of unknown types.
-fn finish(message: &mut DynamicMessage) -> Result<(), Error> {
+///
+/// An `Any` of an unknown type is shown in JSON as a `minikafka.Unknown` that holds its URL and its bytes (see
+/// [`any::wrap_unknown`]). Unwrapping restores the original `Any`, so that such JSON can be produced again.
+fn check_and_unwrap(message: &mut DynamicMessage) -> Result<(), Error> {
     let descriptor = message.descriptor();
     let Some(mut content) = any::unpack(message)? else {
         check_proto2_rules(message).map_err(|error| error.at(descriptor.full_name()))?;
-        return for_each_child(message, &mut finish);
+        return for_each_child(message, &mut check_and_unwrap);
     };
 
     if content.type_url == any::UNKNOWN_URL {
         content = Any::decode(&content.value[..]).map_err(Error::invalid)?;
-    } else if let Some(payload) = any::payload_type(descriptor.parent_pool(), &content.type_url) {
-        let mut payload = DynamicMessage::decode(payload, &content.value[..]).map_err(Error::invalid)?;
-        finish(&mut payload)?;
+    } else if let Some(payload_type) = any::payload_type(descriptor.parent_pool(), &content.type_url) {
+        let mut payload = DynamicMessage::decode(payload_type, &content.value[..]).map_err(Error::invalid)?;
+        check_and_unwrap(&mut payload)?;
         content.value = payload.encode_to_vec();
     }
     any::pack(message, &content)
@@ -84,10 +87,11 @@ fn check_closed_enums(kind: &Kind, value: &prost_reflect::Value) -> Result<(), E
         (Kind::Message(entry), Map(items)) => items
             .values()
             .try_for_each(|item| check_closed_enums(&entry.map_entry_value_field().kind(), item)),
-        (Kind::Enum(all), EnumNumber(number))
-            if all.parent_file().syntax() == Syntax::Proto2 && all.get_value(*number).is_none() =>
+        (Kind::Enum(enum_type), EnumNumber(number))
+            if enum_type.parent_file().syntax() == Syntax::Proto2
+                && enum_type.get_value(*number).is_none() =>
         {
-            Err(Error::invalid(format_args!("{} has no value {number}", all.full_name())))
+            Err(Error::invalid(format_args!("{} has no value {number}", enum_type.full_name())))
         }
         _ => Ok(()),
     }

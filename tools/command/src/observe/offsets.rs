@@ -31,6 +31,8 @@ const MAX_TIMESTAMP: i64 = -3;
 const CONSUMER_REPLICA_ID: i32 = -1;
 const DEBUGGING_REPLICA_ID: i32 = -2;
 const NO_LEADER_EPOCH: i32 = -1;
+const READ_UNCOMMITTED: i8 = 0;
+const READ_COMMITTED: i8 = 1;
 
 /// The offsets of one sample, by topic and partition.
 pub(super) type Samples = BTreeMap<(String, i32), OffsetsSample>;
@@ -51,6 +53,7 @@ enum Lookup {
 impl Lookup {
     fn timestamp(self) -> i64 {
         match self {
+            // The broker returns the first record whose timestamp is at least this.
             Lookup::FirstRecord => 0,
             Lookup::LogEnd | Lookup::HighWatermark | Lookup::LastStable => LATEST_TIMESTAMP,
             Lookup::LogStart => EARLIEST_TIMESTAMP,
@@ -61,7 +64,7 @@ impl Lookup {
     fn request(self, topics: Vec<ListOffsetsTopic>) -> ListOffsetsRequest {
         ListOffsetsRequest {
             replica_id: if self == Lookup::LogEnd { DEBUGGING_REPLICA_ID } else { CONSUMER_REPLICA_ID },
-            isolation_level: (self == Lookup::LastStable).into(),
+            isolation_level: if self == Lookup::LastStable { READ_COMMITTED } else { READ_UNCOMMITTED },
             topics,
             timeout_ms: REMOTE_TIMEOUT_MS,
         }
@@ -91,6 +94,7 @@ struct LookupResult {
 impl Collector {
     async fn list_offsets(&mut self, lookup: Lookup) -> Vec<LookupResult> {
         let responding = self.links.responding();
+        // One entry for each replica to query: its broker, its topic and the request for its partition.
         let mut replicas = Vec::new();
         for (topic, partition_index, partition) in self.cluster.watched() {
             // With the leader epoch in the request, a former leader returns an error instead of stale
@@ -117,7 +121,10 @@ impl Collector {
                 listed.extend(topic.partitions.into_iter().map(|found| LookupResult {
                     broker,
                     partition: (topic.name.clone(), found.partition_index),
-                    result: error(found.error_code).map_or(Ok(found), Err),
+                    result: match error(found.error_code) {
+                        Some(code) => Err(code),
+                        None => Ok(found),
+                    },
                 }));
             }
         }
@@ -131,7 +138,9 @@ impl Collector {
             let sample = samples.entry(partition).or_default();
             match (lookup, result.map(|found| found.offset)) {
                 (Lookup::LogStart, Ok(offset @ 0..)) => sample.log_start = Some(offset),
-                (Lookup::LogEnd, Ok(offset @ 0..)) => sample.log_ends.extend([(broker, offset)]),
+                (Lookup::LogEnd, Ok(offset @ 0..)) => {
+                    sample.log_ends.insert(broker, offset);
+                }
                 (Lookup::HighWatermark, Ok(offset @ 0..)) => sample.high_watermark = Some(offset),
                 (Lookup::LastStable, Ok(offset @ 0..)) => sample.last_stable = Some(offset),
                 (Lookup::LogEnd, Err(_)) | (_, Ok(_)) => {}
@@ -183,7 +192,8 @@ impl Collector {
         if self.links.all_offer(ApiKey::ListOffsets, MAX_TIMESTAMP_VERSION) {
             self.add_ages(Lookup::MaxTimestamp, |ages| &mut ages.latest_ms).await;
         } else {
-            let reason = "a broker lacks version 7 of ListOffsets, which finds timestamps in the future";
+            let reason =
+                "a broker lacks version 7 of ListOffsets, which is needed to find timestamps in the future";
             self.cluster.add_gap(EvidenceKind::Segments, reason.to_owned());
         }
     }
