@@ -35,6 +35,11 @@ class FetchGate(Relay):
             self.held.clear()
             self.is_open = stay_open
 
+    def read_once(self) -> None:
+        """While `reads_responses` is cleared, passes on one socket buffer of the responses."""
+        self.reads_responses.set()
+        self.reads_responses.clear()
+
     def stop(self) -> None:
         self.reads_responses.set()
         self.release(stay_open=True)

@@ -114,11 +114,17 @@ def test_a_follower_that_asks_for_2_gib_and_reads_nothing_costs_little_memory():
         gate.reads_responses.clear()
         gate.release(stay_open=True)
 
-        def read_bytes():
-            return Metrics(log.broker)("kafka_server_brokertopicmetrics_replicationbytesout_total")
+        def buffered_bytes():
+            read = Metrics(log.broker)("kafka_server_brokertopicmetrics_replicationbytesout_total")
+            return read - stored_bytes(log, 2)
 
-        wait("the leader has filled its buffer", lambda: read_bytes() > 8 * MIB)
-        assert read_bytes() < 30 * MIB and anonymous_bytes(log.broker) - before < 40 * MIB
+        def has_filled_buffer():
+            # A stalled read ends a response early, and the follower must receive that one to ask again.
+            gate.read_once()
+            return buffered_bytes() > 8 * MIB
+
+        wait("the leader has filled its buffer", has_filled_buffer)
+        assert buffered_bytes() < 30 * MIB and anonymous_bytes(log.broker) - before < 40 * MIB
 
         gate.reads_responses.set()
         eventually("the copy is complete", lambda: stored_bytes(log, 2) == stored_bytes(log, 1), 60)
