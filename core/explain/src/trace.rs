@@ -172,13 +172,18 @@ fn summarize_batch(steps: &[Step], topic: &str, partition: i32, base: Offset) ->
     });
     let Some((last, isr)) = appended else { return (false, String::new()) };
 
+    // Several batches can share a trace id, and the steps after the append do not name their batch. Each
+    // batch takes each step once, in the order of the log, so the first steps belong to the earlier batches.
+    let is_earlier = |event| matches!(event, &StepKind::Appended { base_offset, .. } if base_offset < base);
+    let earlier = events.iter().filter(|event| is_earlier(**event)).count();
+
     let batch = format!("{topic}-{partition} offset {base}");
     let is_committed = events
         .iter()
         .any(|event| matches!(event, StepKind::Committed { high_watermark } if *high_watermark > last));
     if is_committed {
-        let has_responded = events.iter().any(|event| matches!(event, StepKind::Answered { .. }));
-        return (has_responded, format!("{batch} is committed."));
+        let responses = events.iter().filter(|event| matches!(event, StepKind::Answered { .. })).count();
+        return (responses > earlier, format!("{batch} is committed."));
     }
 
     // The leader is in the ISR but sends no acknowledgement.
@@ -189,7 +194,7 @@ fn summarize_batch(steps: &[Step], topic: &str, partition: i32, base: Offset) ->
         _ => None,
     });
     let followers = isr.iter().copied().filter(|id| Some(*id) != leader);
-    let stuck = Vec::from_iter(followers.filter_map(|id| describe_stuck_follower(&events, id)));
+    let stuck = Vec::from_iter(followers.filter_map(|id| describe_stuck_follower(&events, earlier, id)));
     if stuck.is_empty() {
         return (false, format!("{batch} is held by every in-sync replica and not committed yet."));
     }
@@ -197,21 +202,26 @@ fn summarize_batch(steps: &[Step], topic: &str, partition: i32, base: Offset) ->
 }
 
 /// Says how far a batch got on its way to a follower, or returns `None` if the follower has acknowledged it.
-fn describe_stuck_follower(events: &[&StepKind], id: BrokerId) -> Option<String> {
-    let mut was_sent = false;
-    let mut has_appended = false;
+/// The first `earlier` steps of each kind belong to earlier batches.
+fn describe_stuck_follower(events: &[&StepKind], earlier: usize, id: BrokerId) -> Option<String> {
+    let mut sent = 0;
+    let mut appended = 0;
+    let mut acknowledged = 0;
     for event in events {
         match event {
-            StepKind::AcknowledgedBy { follower } if *follower == id => return None,
-            StepKind::Replicated { follower, .. } if *follower == id => has_appended = true,
-            StepKind::FetchedBy { follower, .. } if *follower == id => was_sent = true,
+            StepKind::AcknowledgedBy { follower } if *follower == id => acknowledged += 1,
+            StepKind::Replicated { follower, .. } if *follower == id => appended += 1,
+            StepKind::FetchedBy { follower, .. } if *follower == id => sent += 1,
             _ => {}
         }
     }
+    if acknowledged > earlier {
+        return None;
+    }
 
-    Some(if has_appended {
+    Some(if appended > earlier {
         format!("broker {id} has appended it, but the leader has no acknowledgement")
-    } else if was_sent {
+    } else if sent > earlier {
         format!("broker {id} was sent it and has not appended it")
     } else {
         format!("broker {id} has not fetched it")
