@@ -67,6 +67,18 @@ def test_a_file_system_without_locks_is_not_taken_for_another_process(tmp_path, 
     assert "No locks available" in failed.output and "in use" not in failed.output
 
 
+def test_a_node_whose_lock_cannot_be_opened_is_not_taken_to_run(tmp_path):
+    with lab.Cluster("--combined", "--brokers=1", data=tmp_path):
+        pass
+    lock = tmp_path / "node-1" / ".lock"
+    lock.unlink()
+    lock.mkdir()
+    failed = minikafka(
+        "up --combined --brokers=1 --base-port", lab.free_base(), "--data-dir", tmp_path, code=1
+    )
+    assert str(lock) in failed.output and "still running" not in failed.output
+
+
 @pytest.mark.parametrize("flags", [[], ["--fresh"]], ids=["resumed", "fresh"])
 def test_up_starts_after_its_first_write_was_interrupted(tmp_path, flags):
     (tmp_path / "minikafka-up.tmp").write_text('{"form')

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use minikafka_model::{ClusterId, Uuid};
-use minikafka_node::{DirLock, LOCK_FILE};
+use minikafka_node::{DirLock, DirLockError, LOCK_FILE};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
@@ -167,7 +167,10 @@ impl DataDir {
         for name in entry_names(&path).map_err(failed)? {
             let node = path.join(&name);
             if is_node_directory(&name) && node.join(LOCK_FILE).exists() {
-                DirLock::take(&node).map_err(Error::NodeRunning)?;
+                DirLock::take(&node).map_err(|error| match error {
+                    DirLockError::Held { .. } => Error::NodeRunning(error),
+                    DirLockError::Failed { source, .. } => Error::at(&node.join(LOCK_FILE))(source),
+                })?;
             }
         }
         Ok(Self { path, _lock: lock })
