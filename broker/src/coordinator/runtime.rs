@@ -177,7 +177,8 @@ where
         // contradicts FindCoordinator, which already names this broker, and librdkafka does not retry an
         // OffsetFetch after that error. Report that the shard is loading instead.
         let is_about_to_load = shard.is_inactive()
-            && self.replicas.get(at).is_some_and(|hosted| hosted.summary().expects_writes);
+            && self.replicas.get(at).is_some_and(|hosted| hosted.summary().expects_writes)
+            && self.metadata.load().partition(at).is_some_and(|state| state.leader == Some(self.broker));
         if is_about_to_load {
             let _ = sender.send(Err(ErrorCode::CoordinatorLoadInProgress));
             return;

@@ -43,6 +43,7 @@ pub(super) struct MemoryLog {
 impl PartitionLog for MemoryLog {
     fn leader(&self) -> Option<LeaderLog> {
         Some(LeaderLog {
+            at: TopicPartition { topic: TopicId(Uuid::ZERO), partition: PartitionIndex(0) },
             epoch: LeaderEpoch(self.epoch),
             current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
             high_watermark: Offset(self.end),

@@ -4,9 +4,9 @@
 //! collects records, responses and events. The shard appends or sends them after the operation has returned.
 
 use bytes::Bytes;
-use minikafka_metadata::{Image, PartitionState};
+use minikafka_metadata::Image;
 use minikafka_model::batch::{BatchBuilder, Marker, ProducerStamp};
-use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Ticket};
+use minikafka_model::{ErrorCode, LeaderEpoch, Now, Offset, Ticket};
 
 use crate::batches::{KeyValue, Unwritten};
 use crate::log::ShardError;
@@ -34,8 +34,6 @@ pub struct Context<'a, R, E> {
     pub epoch: LeaderEpoch,
     /// The latest epoch of that leadership that the shard has seen.
     pub leader_epoch: LeaderEpoch,
-    /// This broker.
-    pub(crate) broker: BrokerId,
     /// The high watermark that the shard last saw.
     pub high_watermark: Offset,
     /// The records of an operation are appended atomically if they fit in a batch of this size.
@@ -64,14 +62,6 @@ pub struct Context<'a, R, E> {
 }
 
 impl<R, E> Context<'_, R, E> {
-    /// Whether `state`, the metadata of the shard's partition, ends the leadership in which the shard runs.
-    /// The replica may not have applied that metadata yet.
-    pub fn is_replaced_in(&self, state: &PartitionState) -> bool {
-        // Only the very next epoch continues a leadership. After a gap, another broker may have led.
-        let continues = state.leader == Some(self.broker) && state.leader_epoch == self.leader_epoch.next();
-        state.leader_epoch > self.leader_epoch && !continues
-    }
-
     /// The offset that the next record will get. It does not count this operation's transactional records or
     /// marker, which come last.
     pub fn next_offset(&self) -> Offset {

@@ -5,10 +5,11 @@
 //! leadership and the log end offset that it was made for, and fails if either has changed.
 
 use bytes::Bytes;
+use minikafka_metadata::Image;
 use minikafka_model::batch::{
     Batch, BatchError, BatchHeader, CheckRules, Marker, Received, RecordFormatError, TimestampType,
 };
-use minikafka_model::{BrokerId, LeaderEpoch, Now, Offset, Ticket};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Ticket, TopicPartition};
 use minikafka_replication::{
     Acks, Effect, EpochEndResult, Produce, ProduceRefusal, Produced, Replica, TransactionRefusal, WriteMarker,
 };
@@ -89,6 +90,8 @@ pub trait PartitionLog {
 /// The state of a leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderLog {
+    /// The partition of the internal topic.
+    pub at: TopicPartition,
     /// The epoch since which the replica has led without a gap.
     pub epoch: LeaderEpoch,
     /// This broker's id and the current leader epoch.
@@ -119,6 +122,7 @@ impl LeaderLog {
         let bounds = replica.bounds()?;
         let segment_bytes = replica.log()?.config().segment_bytes as usize;
         Some(LeaderLog {
+            at: replica.partition(),
             epoch: replica.leader_since()?,
             current_leader: (broker, epoch),
             high_watermark: bounds.high_watermark,
@@ -126,6 +130,29 @@ impl LeaderLog {
             max_batch_bytes: max_message_bytes.min(segment_bytes),
             segment_bytes,
         })
+    }
+
+    /// Checks that `image` has not ended this leadership. A broker has an image before its replicas do, and a
+    /// stalled replica gets it much later. A shard that served with both could write about topics that its
+    /// successor does not know yet:
+    ///
+    /// 1. The metadata moves the coordinator from broker 1 to broker 2, and then creates topic `t`.
+    /// 2. Broker 1 has seen both changes, and still adds `t` to a transaction, or stores an offset for it.
+    /// 3. Broker 2 has seen only the first, and takes `t` for deleted. It sends `t` no marker, and reports no
+    ///    offset.
+    ///
+    /// The error is the response for a client.
+    pub(crate) fn check_not_replaced(&self, image: &Image) -> Result<(), ErrorCode> {
+        let (broker, epoch) = self.current_leader;
+        let Some(state) = image.partition(self.at).filter(|state| state.leader_epoch > epoch) else {
+            return Ok(());
+        };
+
+        if state.leader != Some(broker) {
+            return Err(ErrorCode::NotCoordinator);
+        }
+        // Only the very next epoch continues a leadership. After a gap, another broker may have led.
+        if state.leader_epoch == epoch.next() { Ok(()) } else { Err(ErrorCode::CoordinatorLoadInProgress) }
     }
 }
 

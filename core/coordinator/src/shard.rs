@@ -7,8 +7,8 @@
 //!                                    Failed <--------------------+
 //! ```
 //!
-//! Every phase returns to `Inactive` when the leadership ends. The runtime submits requests, polls the shard,
-//! and takes its outputs after each call.
+//! Every phase returns to `Inactive` when the leadership ends, in the replica or in the metadata. The runtime
+//! submits requests, polls the shard, and takes its outputs after each call.
 //!
 //! The state machine runs ahead of the log. It has applied all of these records:
 //!
@@ -28,7 +28,8 @@ use minikafka_metadata::Image;
 use minikafka_model::batch::{BatchHeader, Records, split_batches};
 use minikafka_model::group::CoordinatorState;
 use minikafka_model::{
-    BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, SpareCapacity, Ticket, seeded_bug,
+    BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionIndex, SpareCapacity, Ticket, TopicId,
+    TopicPartition, Uuid, seeded_bug,
 };
 
 use crate::batches::{Unwritten, pack};
@@ -118,6 +119,7 @@ impl<S: StateMachine, W> Shard<S, W> {
             phase: Phase::Inactive,
             log: LeaderLog {
                 // These placeholders match no leadership. The first load replaces them.
+                at: TopicPartition { topic: TopicId(Uuid::ZERO), partition: PartitionIndex::ZERO },
                 epoch: LeaderEpoch(-1),
                 current_leader: (BrokerId(-1), LeaderEpoch(-1)),
                 high_watermark: Offset(0),
@@ -156,7 +158,7 @@ impl<S: StateMachine, W> Shard<S, W> {
 
     /// Runs an operation. Its records are appended by the next [`Shard::poll`].
     pub fn submit(&mut self, now: Now, image: &Image, waiter: W, request: S::Request) {
-        if let Err(code) = self.machine() {
+        if let Err(code) = self.machine().and_then(|_| self.log.check_not_replaced(image)) {
             self.respond(waiter, Err(code));
             return;
         }
@@ -196,7 +198,9 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
 
         self.submit(now, image, waiter, request);
-        if let Err(error) = self.advance(now, image, log) {
+        if self.log.check_not_replaced(image).is_ok()
+            && let Err(error) = self.advance(now, image, log)
+        {
             self.fail(now.mono, error);
         }
     }
@@ -204,7 +208,7 @@ impl<S: StateMachine, W> Shard<S, W> {
     /// Follows the replica's role, loads one step, runs timers, appends batches and releases responses. Call
     /// it at [`Shard::next_wake`], and when the role, the high watermark or the metadata changes.
     pub fn poll(&mut self, now: Now, image: &Image, log: &mut impl PartitionLog) {
-        let Some(leader) = log.leader() else {
+        let Some(leader) = log.leader().filter(|leader| leader.check_not_replaced(image).is_ok()) else {
             self.resign();
             return;
         };
@@ -290,13 +294,12 @@ impl<S: StateMachine, W> Shard<S, W> {
 
     /// Creates the context of the next operation, with no outputs yet.
     fn context<'a>(&self, now: Now, image: &'a Image) -> Context<'a, S::Response, S::Event> {
-        let (broker, leader_epoch) = self.log.current_leader;
+        let (_, leader_epoch) = self.log.current_leader;
         Context {
             now,
             image,
             epoch: self.log.epoch,
             leader_epoch,
-            broker,
             high_watermark: self.log.high_watermark,
             max_batch_bytes: self.log.max_batch_bytes,
             segment_bytes: self.log.segment_bytes,

@@ -154,12 +154,6 @@ impl Entry {
         Ok(Outcome::Parked)
     }
 
-    pub(crate) fn fail_held(&mut self, cx: &mut TransactionContext, code: ErrorCode) {
-        for call in self.held.drain(..) {
-            cx.complete(call.ticket, Err(code));
-        }
-    }
-
     /// Aborts a transaction that has timed out, sends the markers that are due, and fails the requests that
     /// have been held for too long.
     pub(crate) fn tick(&mut self, cx: &mut TransactionContext, config: &TransactionConfig) {

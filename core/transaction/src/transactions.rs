@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_coordinator::{Outcome, SeededBug, StateMachine};
-use minikafka_metadata::TRANSACTION_TOPIC;
 use minikafka_model::batch::{BatchHeader, Record};
-use minikafka_model::group::coordinator_partition;
 use minikafka_model::{ErrorCode, MetadataOffset, Mono, Offset, Ticket, seeded_bug};
 
 use crate::entry::{Call, Entry, Reply};
@@ -68,10 +66,6 @@ impl Transactions {
 
 /// Refuses a request if another coordinator has taken over, or this one cannot commit its records.
 fn check_can_serve(cx: &TransactionContext, request: &Request) -> Result<(), ErrorCode> {
-    if is_replaced(cx, &request.transactional_id) {
-        return Err(ErrorCode::NotCoordinator);
-    }
-
     // The partition has a marker from a later coordinator, which may have ended this very transaction.
     if let Body::Add { min_coordinator_epoch, .. } = request.body
         && min_coordinator_epoch > cx.epoch.0
@@ -86,18 +80,6 @@ fn check_can_serve(cx: &TransactionContext, request: &Request) -> Result<(), Err
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     Ok(())
-}
-
-/// Whether the metadata shows that this coordinator was replaced, although its replica has yet to apply that.
-/// Serving requests with such metadata could lose a marker:
-///
-/// 1. The metadata moves the coordinator from broker 1 to broker 2, and then creates topic `t`.
-/// 2. Broker 1 has seen both changes, and still adds `t` to a transaction.
-/// 3. Broker 2 has seen only the first. It takes `t` for deleted, and sends it no marker.
-fn is_replaced(cx: &TransactionContext, id: &str) -> bool {
-    let partitions = cx.image.topic_by_name(TRANSACTION_TOPIC).map(|topic| &topic.partitions);
-    let state = partitions.and_then(|all| all.get(&coordinator_partition(id, all.len())));
-    state.is_some_and(|state| cx.is_replaced_in(state))
 }
 
 impl StateMachine for Transactions {
@@ -174,10 +156,6 @@ impl StateMachine for Transactions {
                 record::write(cx, &id, None);
                 self.entries.remove(&id);
             } else {
-                // The tick may run the held requests, which were admitted under older metadata.
-                if is_replaced(cx, &id) {
-                    entry.fail_held(cx, ErrorCode::NotCoordinator);
-                }
                 entry.tick(cx, &self.config);
                 self.schedule.insert(entry);
             }

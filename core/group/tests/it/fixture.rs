@@ -20,6 +20,8 @@ use minikafka_model::{
 
 /// The id of the topic `t`, which has six partitions.
 pub(crate) const TOPIC: Uuid = Uuid(100);
+/// The shard's partition, which the metadata lacks unless a test adds it.
+const SHARD: TopicPartition = TopicPartition { topic: TopicId(Uuid(99)), partition: PartitionIndex(0) };
 
 #[derive(Default)]
 pub(crate) struct MemoryLog {
@@ -55,6 +57,7 @@ impl PartitionLog for MemoryLog {
     fn leader(&self) -> Option<LeaderLog> {
         let high_watermark = Offset(self.frozen_at.unwrap_or(self.end));
         Some(LeaderLog {
+            at: SHARD,
             epoch: LeaderEpoch(self.epoch),
             current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
             high_watermark,
@@ -163,6 +166,22 @@ impl Fixture {
             at: TopicPartition { topic: TopicId(id), partition: PartitionIndex(index) },
             state,
         });
+    }
+
+    /// Adds the shard's partition to the metadata. Its replica does not learn of that.
+    pub(crate) fn elect(&mut self, leader: Option<BrokerId>, leader_epoch: LeaderEpoch) {
+        let replicas = vec![leader.unwrap_or(BrokerId(1))];
+        let state = PartitionState {
+            leader,
+            leader_epoch,
+            ..PartitionState::created(replicas.clone(), vec![None], replicas)
+        };
+
+        let position = Position { offset: self.image.offset().unwrap().next(), term: Term(1) };
+        let topic = metadata::Record::Topic { id: SHARD.topic, name: "__consumer_offsets".into() };
+        self.image.draft(position, &topic).unwrap();
+        self.image.draft(position, &metadata::Record::Partition { at: SHARD, state }).unwrap();
+        self.image.advance(position);
     }
 
     fn now(&self) -> Now {

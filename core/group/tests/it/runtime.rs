@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use minikafka_group::Body;
 use minikafka_model::group::CoordinatorState;
-use minikafka_model::{ErrorCode, Mono};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono};
 
 use crate::fixture::Fixture;
 use crate::requests::{commit, fetch, sync};
@@ -33,6 +33,27 @@ fn a_commit_is_neither_acknowledged_nor_visible_above_the_high_watermark() {
     f.log.frozen_at = None;
     f.poll();
     assert_eq!(f.offset(), 7, "a commit that timed out may still succeed");
+}
+
+#[test]
+fn a_coordinator_serves_only_while_the_metadata_continues_its_leadership() {
+    use ErrorCode::{CoordinatorLoadInProgress, NotCoordinator};
+
+    // The replica stays the leader of epoch 0 on broker 1.
+    for (leader, epoch, expected) in [
+        (Some(1), 0, ErrorCode::None),
+        (Some(1), 1, ErrorCode::None),
+        (Some(1), 2, CoordinatorLoadInProgress),
+        (Some(2), 1, NotCoordinator),
+        (None, 1, NotCoordinator),
+    ] {
+        let mut f = Fixture::new(&[]);
+        f.elect(leader.map(BrokerId), LeaderEpoch(epoch));
+        assert_eq!(f.commit(commit("", -1, 0, 5)), expected, "{leader:?} in epoch {epoch}");
+
+        let serves = expected == ErrorCode::None;
+        assert_eq!((f.log.end, f.shard.is_inactive()), (i64::from(serves), !serves));
+    }
 }
 
 #[test]

@@ -25,6 +25,8 @@ use minikafka_wire::transaction_state::{TransactionKey, TransactionValue};
 /// The topic has two partitions.
 pub(crate) const TOPIC: TopicId = TopicId(Uuid(100));
 const ID: &str = "id";
+/// The shard's partition, which the metadata lacks unless a test adds it.
+const SHARD: TopicPartition = TopicPartition { topic: TopicId(Uuid(101)), partition: PartitionIndex(0) };
 
 #[derive(Default)]
 pub(crate) struct MemoryLog {
@@ -47,6 +49,7 @@ impl PartitionLog for MemoryLog {
         let end = Offset(self.end);
         let high_watermark = Offset(self.frozen_at.unwrap_or(self.end));
         Some(LeaderLog {
+            at: SHARD,
             epoch: LeaderEpoch(self.epoch),
             current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
             high_watermark,
@@ -141,17 +144,17 @@ impl Fixture {
 
     /// Gives the shard's partition another leader in the metadata. Its replica does not learn of that.
     pub(crate) fn elect_successor(&mut self) {
-        let id = TopicId(Uuid(101));
         let replicas = vec![BrokerId(2)];
         let state = PartitionState {
             leader_epoch: LeaderEpoch(self.log.epoch + 1),
             ..PartitionState::created(replicas.clone(), vec![None], replicas)
         };
-        let at = TopicPartition { topic: id, partition: PartitionIndex(0) };
 
         let position = Position { offset: self.image.offset().unwrap().next(), term: Term(1) };
-        self.image.draft(position, &Record::Topic { id, name: "__transaction_state".into() }).unwrap();
-        self.image.draft(position, &Record::Partition { at, state }).unwrap();
+        self.image
+            .draft(position, &Record::Topic { id: SHARD.topic, name: "__transaction_state".into() })
+            .unwrap();
+        self.image.draft(position, &Record::Partition { at: SHARD, state }).unwrap();
         self.image.advance(position);
     }
 
