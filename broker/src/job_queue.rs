@@ -2,16 +2,11 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::mem::Discriminant;
 use std::sync::Arc;
 
-use minikafka_log_manager::ReplicaUpdate;
 use minikafka_model::SpareCapacity;
 use parking_lot::Mutex;
 
-/// The kind of metadata update that a job applies. A newer update makes a waiting one of the same kind
-/// obsolete.
-type UpdateKind = Discriminant<ReplicaUpdate>;
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A queue of jobs that run one at a time. It has a task only while it has jobs.
@@ -20,7 +15,7 @@ pub(crate) struct JobQueue(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    jobs: VecDeque<(Option<UpdateKind>, Job)>,
+    jobs: VecDeque<Job>,
     /// Whether a task that `push` returned is still draining the queue.
     has_task: bool,
 }
@@ -32,19 +27,11 @@ impl fmt::Debug for JobQueue {
 }
 
 impl JobQueue {
-    /// Whether every job has finished.
-    pub(crate) fn is_idle(&self) -> bool {
-        !self.0.lock().has_task
-    }
-
-    /// Queues a job, and drops any waiting job with the same key. The caller must spawn any returned task.
+    /// Queues a job. The caller must spawn any returned task.
     #[must_use]
-    pub(crate) fn push(&self, key: Option<UpdateKind>, job: Job) -> Option<impl Future<Output = ()> + use<>> {
+    pub(crate) fn push(&self, job: Job) -> Option<impl Future<Output = ()> + use<>> {
         let mut state = self.0.lock();
-        if key.is_some() {
-            state.jobs.retain(|(waiting, _)| *waiting != key);
-        }
-        state.jobs.push_back((key, job));
+        state.jobs.push_back(job);
 
         // A task that is already draining the queue will run this job too.
         if state.has_task {
@@ -69,7 +56,7 @@ impl Iterator for Drain {
         let mut state = queue.0.lock();
         state.has_task = !state.jobs.is_empty();
         state.jobs.release_spare_capacity();
-        let (_, job) = state.jobs.pop_front()?;
+        let job = state.jobs.pop_front()?;
         drop(state);
         self.0 = Some(queue);
         Some(job)
@@ -89,19 +76,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn jobs_run_in_order_and_a_key_keeps_only_its_last() {
+    async fn jobs_run_in_order_on_one_task_at_a_time() {
         let queue = JobQueue::default();
         let (sender, done) = std::sync::mpsc::channel();
-        let push = |key, number| {
+        let push = |number| {
             let sender = sender.clone();
-            queue.push(key, Box::new(move || sender.send(number).unwrap()))
+            queue.push(Box::new(move || sender.send(number).unwrap()))
         };
-        let key = Some(std::mem::discriminant(&ReplicaUpdate::Removal));
-        let task = push(key, 1).unwrap();
-        assert!([push(None, 2), push(None, 3), push(key, 4)].iter().all(Option::is_none));
-        assert!(!queue.is_idle());
+        let task = push(1).unwrap();
+        assert!([push(2), push(3)].iter().all(Option::is_none));
         task.await;
-        assert_eq!(Vec::from_iter(done.try_iter()), [2, 3, 4]);
-        assert!(queue.is_idle());
+        assert_eq!(Vec::from_iter(done.try_iter()), [1, 2, 3]);
+        assert!(push(4).is_some());
     }
 }

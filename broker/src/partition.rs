@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use foldhash::{HashMap, HashSet};
 use minikafka_explain::LogHistory;
-use minikafka_log_manager::{LogManager, NewReplica, TopicSettings};
+use minikafka_log_manager::{LogManager, NewReplica, TopicSettings, UpdateQueue};
 use minikafka_metadata::Image;
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, Ticket, TopicPartition};
@@ -51,8 +51,8 @@ pub(crate) struct Partition {
     pub(crate) traffic: Arc<TopicMetrics>,
     /// How many connections and requests watch the partition for new records.
     pub(crate) watchers: AtomicUsize,
-    /// Metadata changes that arrived during a stall.
-    pub(crate) updates: JobQueue,
+    /// The metadata that has arrived during a stall.
+    pub(crate) updates: UpdateQueue,
     /// Other work that was queued by a task that serves many partitions and so cannot wait for this one's
     /// disk.
     pub(crate) jobs: JobQueue,
@@ -174,7 +174,7 @@ impl Partition {
             topic,
             traffic,
             watchers: AtomicUsize::new(0),
-            updates: JobQueue::default(),
+            updates: UpdateQueue::default(),
             jobs: JobQueue::default(),
             write_audit: WriteAudit::default(),
             history: Mutex::default(),
@@ -352,7 +352,7 @@ impl Partition {
     }
 
     /// Remembers the first batch of each producer and epoch that the stand-in refuses. Call it for each
-    /// batch, under the lock. It does nothing unless the partition is suspended.
+    /// refused batch, under the lock. It does nothing unless the partition is suspended.
     ///
     /// A producer that the log does not know may start at any sequence. If its batch 0 is refused and the
     /// partition then resumes, its pipelined batch 1 would be accepted ahead of the retry. To prevent that,

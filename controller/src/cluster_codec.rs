@@ -146,6 +146,7 @@ pub(crate) fn encode_altered_partition(altered: AlteredPartition) -> wire::Alter
             result.partition_epoch = state.partition_epoch.0;
             result.isr = state.isr.iter().map(|id| id.0).collect();
             result.recovering = state.recovery == Recovery::Recovering;
+            result.below_min_isr = state.is_below_min_isr;
         }
         Err(code) => result.error_code = code.code().into(),
     }

@@ -117,6 +117,7 @@ fn isr_result(result: &AlterPartitionResult) -> IsrResponse {
             isr: result.isr.iter().map(|id| BrokerId(*id)).collect(),
             leader_epoch: LeaderEpoch(result.leader_epoch),
             partition_epoch: PartitionEpoch(result.partition_epoch),
+            is_below_min_isr: result.below_min_isr,
         },
         code => IsrResponse::of_code(code),
     }

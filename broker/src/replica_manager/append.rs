@@ -6,20 +6,19 @@
 //!       └─────────────────────────── AppendResult::Held
 //! ```
 //!
-//! The replica's own input and output are `Produce` and `Produced`, in `core/replication/src/produce.rs`.
+//! The replica's own input and output are `ClientWrite` and `Produced`, in `core/replication/src/produce.rs`.
 //!
 //! Kafka handles a connection's requests one at a time: a request's *turn* comes when all earlier ones have
 //! their responses. To pipeline writes, this broker may append a batch *early*, before its turn. The client
 //! must see no difference, which takes two rules:
 //!
 //! - An early write that the replica would refuse is not failed, because the cause may be gone when its turn
-//!   comes. It is *held*: returned to the caller, who tries it again in its turn.
+//!   comes. The replica *holds* it: it goes back to the caller, who tries it again in its turn.
 //! - A write's timeout counts from its turn, so an early write has only a provisional deadline. If that
 //!   passes, the write ends with `ExpiredEarly` instead of a timeout, and the caller makes it wait again with
 //!   [`ReplicaManager::resume_write`].
 
 use std::fmt;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,8 +26,8 @@ use minikafka_explain::StepKind;
 use minikafka_model::batch::{Batch, BatchRefusal, Checked, Marker, ProducerStamp};
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, Ticket, TopicPartition, TraceId};
 use minikafka_replication::{
-    Acks, Effect, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, Replica, TransactionRefusal,
-    VerificationGuard, WriteMarker, Written,
+    Acks, ClientWrite, Effect, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, Replica,
+    TransactionRefusal, VerificationGuard, WriteMarker, Written,
 };
 use tokio::sync::oneshot;
 
@@ -44,6 +43,8 @@ pub(crate) struct ValidatedWrite {
     pub(crate) batch: Result<Batch<Checked>, BatchRefusal>,
     pub(crate) acks: Acks,
     pub(crate) timeout: Duration,
+    /// For a transactional batch, the result of [`ReplicaManager::begin_verification`].
+    pub(crate) guard: Option<VerificationGuard>,
     /// Whether the connection has yet to respond to earlier requests.
     pub(crate) is_early: bool,
     /// Whether this write was held before. Its arrival is then already in the trace, and is not recorded
@@ -56,9 +57,10 @@ impl ValidatedWrite {
         batch: Result<Batch<Checked>, BatchRefusal>,
         acks: Acks,
         timeout: Duration,
+        guard: Option<VerificationGuard>,
         is_early: bool,
     ) -> ValidatedWrite {
-        ValidatedWrite { batch, acks, timeout, is_early, was_held: false }
+        ValidatedWrite { batch, acks, timeout, guard, is_early, was_held: false }
     }
 }
 
@@ -66,6 +68,7 @@ impl ValidatedWrite {
 struct WriteContext {
     ticket: Ticket,
     trace: Option<TraceId>,
+    stamp: Option<ProducerStamp>,
     records: i32,
     bytes: usize,
     timeout: Duration,
@@ -74,8 +77,8 @@ struct WriteContext {
 
 impl WriteContext {
     /// Reassembles a write that the replica has not taken, so that the caller can try it again later.
-    fn hold(&self, produce: Produce) -> AppendResult {
-        let write = ValidatedWrite::new(produce.batch, produce.acks, self.timeout, self.is_early);
+    fn hold(&self, ClientWrite { produce, guard, is_early }: ClientWrite) -> AppendResult {
+        let write = ValidatedWrite::new(produce.batch, produce.acks, self.timeout, guard, is_early);
         AppendResult::Held(Box::new(ValidatedWrite { was_held: true, ..write }))
     }
 }
@@ -169,54 +172,15 @@ impl ReplicaManager {
         replica.batch_refused(stamp);
     }
 
-    /// Appends one batch, or holds it if it cannot be handled yet. For a transactional batch, `guard` comes
-    /// from [`ReplicaManager::begin_verification`].
-    pub(crate) fn write_verified(
+    /// Passes a connection's batches to their replica, and returns one result for each. The replica appends
+    /// them in order, with one disk write if it can. If it holds one, it holds all later ones too.
+    pub(crate) fn write(
         &self,
         hosted: &Arc<Partition>,
-        write: ValidatedWrite,
-        guard: Option<VerificationGuard>,
-    ) -> AppendResult {
-        let now = self.clock.now();
-        let (produce, context) = self.prepare_write(hosted, now.mono, write);
-
-        let (attempt, effects) = self.append(hosted, |replica, out| {
-            let must_hold = replica.awaits_epoch_checkpoint()
-                || (context.is_early && !replica.accepts_early(&produce, guard));
-            if must_hold {
-                return ControlFlow::Break(context.hold(produce));
-            }
-
-            if let Some(stamp) = produce.batch.as_ref().ok().and_then(producer_stamp) {
-                hosted.remember_if_refused(stamp);
-            }
-            let leader_since = replica.leader_since();
-            let produced = replica.produce_verified(now, produce, guard, out);
-            let delayed =
-                self.add_to_purgatory_with_timeout(hosted, replica, leader_since, &produced, &context);
-            ControlFlow::Continue((produced, delayed))
-        });
-
-        let result = match attempt {
-            ControlFlow::Break(held) => held,
-            ControlFlow::Continue((produced, delayed)) => {
-                self.finish_append(hosted, &context, produced, delayed)
-            }
-        };
-        self.perform(hosted, effects);
-        result
-    }
-
-    /// Appends several batches in order, with one disk write if the replica accepts them all. None of them
-    /// may need a verification guard. The first batch that the replica does not accept is held, and so are
-    /// all later ones. Returns one result for each batch.
-    pub(crate) fn write_all(
-        &self,
-        hosted: &Arc<Partition>,
-        writes: Vec<ValidatedWrite>,
+        writes: impl IntoIterator<Item = ValidatedWrite>,
     ) -> Vec<AppendResult> {
         let now = self.clock.now();
-        let (mut produces, contexts): (Vec<_>, Vec<_>) =
+        let (mut writes, contexts): (Vec<_>, Vec<_>) =
             writes.into_iter().map(|write| self.prepare_write(hosted, now.mono, write)).unzip();
 
         let (attempts, effects) = self.append(hosted, |replica, out| {
@@ -224,11 +188,14 @@ impl ReplicaManager {
             // batches are already waiting, and they must still be registered, because their results are among
             // the effects.
             let leader_since = replica.leader_since();
-            let outputs = replica.produce_early(now, &mut produces, out);
+            let outputs = replica.produce(now, &mut writes, out);
             outputs
                 .into_iter()
                 .zip(&contexts)
                 .map(|(produced, context)| {
+                    if let (Ok(Produced::Refused(_)), Some(stamp)) = (&produced, context.stamp) {
+                        hosted.remember_if_refused(stamp);
+                    }
                     let delayed =
                         self.add_to_purgatory_with_timeout(hosted, replica, leader_since, &produced, context);
                     (produced, delayed)
@@ -236,15 +203,15 @@ impl ReplicaManager {
                 .collect::<Vec<_>>()
         });
 
-        // The replica has left in `produces` the batches that it did not take.
+        // The replica has left in `writes` the batches that it did not take.
         let (taken, held) = contexts.split_at(attempts.len());
-        debug_assert_eq!(held.len(), produces.len(), "each write is either taken or held: {:?}", hosted.at);
+        debug_assert_eq!(held.len(), writes.len(), "each write is either taken or held: {:?}", hosted.at);
         let mut results = Vec::with_capacity(contexts.len());
         for (context, (produced, delayed)) in taken.iter().zip(attempts) {
             results.push(self.finish_append(hosted, context, produced, delayed));
         }
-        for (context, produce) in held.iter().zip(produces) {
-            results.push(context.hold(produce));
+        for (context, write) in held.iter().zip(writes) {
+            results.push(context.hold(write));
         }
 
         self.perform(hosted, effects);
@@ -334,10 +301,16 @@ impl ReplicaManager {
     }
 
     /// Gives a write its ticket, traces its arrival, and splits it into the replica's input and its context.
-    fn prepare_write(&self, hosted: &Partition, now: Mono, write: ValidatedWrite) -> (Produce, WriteContext) {
-        let ValidatedWrite { batch, acks, timeout, is_early, was_held } = write;
+    fn prepare_write(
+        &self,
+        hosted: &Partition,
+        now: Mono,
+        write: ValidatedWrite,
+    ) -> (ClientWrite, WriteContext) {
+        let ValidatedWrite { batch, acks, timeout, guard, is_early, was_held } = write;
         let ticket = self.purgatory.ticket();
         let trace = batch.as_ref().ok().and_then(Batch::trace);
+        let stamp = batch.as_ref().ok().and_then(producer_stamp);
         let records = batch.as_ref().map_or(0, |batch| batch.header().count);
         let bytes = batch.as_ref().map_or(0, |batch| batch.header().size);
 
@@ -346,8 +319,8 @@ impl ReplicaManager {
         }
 
         let produce = Produce { batch, acks, ticket, deadline: now.after(timeout) };
-        let context = WriteContext { ticket, trace, records, bytes, timeout, is_early };
-        (produce, context)
+        let context = WriteContext { ticket, trace, stamp, records, bytes, timeout, is_early };
+        (ClientWrite { produce, guard, is_early }, context)
     }
 
     /// Runs an input that appends, after any injected disk delay. The caller must perform the effects.
@@ -393,13 +366,11 @@ impl ReplicaManager {
         context: &WriteContext,
     ) -> Option<DelayedWrite> {
         let produced = produced.as_ref().ok()?;
-        if let Produced::Waiting(Written { last_offset, .. }) = *produced {
-            if context.is_early {
-                replica.mark_early(context.ticket, last_offset);
-            } else {
-                let deadline = self.clock.mono().after(context.timeout);
-                replica.postpone_write(context.ticket, last_offset, deadline);
-            }
+        if let Produced::Waiting(Written { last_offset, .. }) = *produced
+            && !context.is_early
+        {
+            let deadline = self.clock.mono().after(context.timeout);
+            replica.postpone_write(context.ticket, last_offset, deadline);
         }
 
         self.add_to_purgatory(hosted, leader_since, produced, context.ticket)

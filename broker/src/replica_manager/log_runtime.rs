@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_log_manager::{LogEvent, NewReplica, ReplicaUpdate, Runtime, TopicSettings};
+use minikafka_log_manager::{LogEvent, NewReplica, ReplicaUpdate, Runtime, TopicSettings, UpdateQueue};
 use minikafka_model::{Now, Offset, TopicPartition};
 use minikafka_replication::{Effect, IsrProposal, Replica};
 use minikafka_storage::Reach;
@@ -61,15 +61,29 @@ impl Runtime for ReplicaManager {
         self.input_locked(hosted, hosted.lock_original(), input)
     }
 
-    /// Applies a metadata change and returns its effects, or queues it while the disk is slow.
-    fn submit(&self, hosted: &Self::Handle, update: ReplicaUpdate) -> Vec<Effect> {
-        self.update_or_queue(hosted, update)
+    fn updates<'a>(&self, hosted: &'a Self::Handle) -> &'a UpdateQueue {
+        &hosted.updates
     }
 
-    /// Whether the partition waits for its disk, or still has metadata changes queued from such a wait.
-    fn is_stalled(&self, hosted: &Self::Handle) -> bool {
+    fn try_apply(&self, hosted: &Self::Handle, update: ReplicaUpdate) -> Result<Vec<Effect>, ReplicaUpdate> {
+        let Some(core) = hosted.try_lock().filter(|locked| !locked.is_stand_in) else { return Err(update) };
+        let ((), effects) =
+            self.input_locked(hosted, core, |replica, out| update.apply(self.clock.now(), replica, out));
+        Ok(effects)
+    }
+
+    fn apply_queued(&self, hosted: &Self::Handle) {
+        self.apply_updates_later(hosted);
+    }
+
+    /// The disk watchdog looks partitions up in the metadata, so it would never suspend a removed one.
+    fn suspend_removed(&self, hosted: &Self::Handle) {
+        self.suspend_with(hosted, Replica::removed(hosted.at));
+    }
+
+    fn waits_for_disk(&self, hosted: &Self::Handle) -> bool {
         // Trying the lock reveals a stall that has only just begun.
-        !hosted.updates.is_idle() || hosted.try_lock().is_none() || hosted.is_stalled()
+        hosted.is_stalled() || hosted.try_lock().is_none()
     }
 
     fn can_lock(&self, hosted: &Self::Handle) -> bool {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use minikafka_log_manager::{ReplicaUpdate, is_replaced};
+use minikafka_log_manager::is_replaced;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_replication::{Effect, Replica};
 
@@ -18,7 +18,7 @@ use crate::partition::{HUNG, Partition, ReplicaGuard};
 impl ReplicaManager {
     /// Runs `job` on another task, after the partition's earlier jobs.
     pub(crate) fn enqueue(&self, hosted: &Partition, job: impl FnOnce() + Send + 'static) {
-        if let Some(task) = hosted.jobs.push(None, Box::new(job)) {
+        if let Some(task) = hosted.jobs.push(Box::new(job)) {
             self.scheduler.detach(task);
         }
     }
@@ -51,46 +51,21 @@ impl ReplicaManager {
         self.enqueue(hosted, move || work(&this, &partition, partition.lock_original()));
     }
 
-    /// Applies a metadata change, or queues it during a stall. A change of role may sync the log, so it is
-    /// queued during a stall even if the lock is free. Returns the effects to perform, which are none for a
-    /// queued change.
-    pub(super) fn update_or_queue(&self, hosted: &Arc<Partition>, update: ReplicaUpdate) -> Vec<Effect> {
-        if hosted.updates.is_idle()
-            && !hosted.is_stalled()
-            && let Some(core) = hosted.try_lock().filter(|locked| !locked.is_stand_in)
-        {
-            return self.apply_update(hosted, core, update);
-        }
-
-        if let ReplicaUpdate::Removal = update {
-            // Suspend the partition now. The disk watchdog looks partitions up in the metadata, so it would
-            // never suspend one that has been removed.
-            self.suspend_with(hosted, Replica::removed(hosted.at));
-        }
-
-        // An update replaces a queued one of the same kind.
-        let kind = std::mem::discriminant(&update);
+    /// Applies the metadata that is queued for a stalled replica, on a task that can wait for its disk.
+    pub(super) fn apply_updates_later(&self, hosted: &Arc<Partition>) {
         let this = self.shared();
-        let partition = Arc::clone(hosted);
-        let job = move || {
-            let effects = this.apply_update(&partition, partition.lock_original(), update);
-            this.perform(&partition, effects);
-        };
-        if let Some(task) = hosted.updates.push(Some(kind), Box::new(job)) {
-            self.scheduler.detach(task);
-        }
-        Vec::new()
-    }
-
-    fn apply_update(
-        &self,
-        hosted: &Arc<Partition>,
-        core: ReplicaGuard<'_>,
-        update: ReplicaUpdate,
-    ) -> Vec<Effect> {
-        let ((), effects) =
-            self.input_locked(hosted, core, |replica, out| update.apply(self.clock.now(), replica, out));
-        effects
+        let hosted = Arc::clone(hosted);
+        self.scheduler.detach(async move {
+            loop {
+                let ((), effects) = this.input_locked(&hosted, hosted.lock_original(), |replica, out| {
+                    hosted.updates.apply_waiting(this.clock.now(), replica, out);
+                });
+                this.perform(&hosted, effects);
+                if hosted.updates.try_finish() {
+                    return;
+                }
+            }
+        });
     }
 
     /// Publishes the current hangs, and resumes the suspended replicas that no longer hang. A replica that
@@ -138,7 +113,7 @@ impl ReplicaManager {
 
     /// Suspends the partition, or replaces its stand-in. A new suspension releases the requests that wait for
     /// the replica, and takes it off its fetcher.
-    fn suspend_with(&self, hosted: &Partition, stand_in: Replica) {
+    pub(super) fn suspend_with(&self, hosted: &Partition, stand_in: Replica) {
         let is_newly_suspended = hosted.suspend(stand_in);
         if is_newly_suspended {
             self.purgatory.fail_writes(hosted.at);

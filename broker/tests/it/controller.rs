@@ -287,6 +287,7 @@ impl Cluster for Controller {
                 partition_epoch: state.partition_epoch.0,
                 isr: state.isr.iter().map(|id| id.0).collect(),
                 recovering: false,
+                below_min_isr: false,
             });
         }
         Ok(Response::new(AlterPartitionResponse { status: ok(), results }))

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use minikafka_metadata::{PartitionState, Recovery};
-use minikafka_model::{BrokerId, ErrorCode, seeded_bug};
+use minikafka_model::{BrokerId, ErrorCode, TopicPartition, seeded_bug};
 
 use crate::command::{AlterPartition, NewIsr};
 use crate::draft::{Draft, Exclusion};
@@ -37,7 +37,7 @@ impl Draft<'_> {
     fn alter_one(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionOutcome, ErrorCode> {
         // With an empty ISR, a damaged or offline replica asks for its own removal (`resignation.rs`).
         if item.isr.is_empty() {
-            return self.resign(sender, item).map(outcome);
+            return self.resign(sender, item).map(|state| self.outcome(item.at, state));
         }
 
         let at = item.at;
@@ -73,7 +73,14 @@ impl Draft<'_> {
                 PartitionState::clone(current)
             }
         };
-        Ok(outcome(after))
+        Ok(self.outcome(at, after))
+    }
+
+    /// The part of a partition's state that the response carries.
+    fn outcome(&self, at: TopicPartition, state: PartitionState) -> PartitionOutcome {
+        let PartitionState { leader, leader_epoch, partition_epoch, isr, recovery, .. } = state;
+        let is_below_min_isr = isr.len() < self.min_isr(at);
+        PartitionOutcome { leader, leader_epoch, partition_epoch, isr, recovery, is_below_min_isr }
     }
 
     /// Validates a proposal: first that the partition exists, then the epochs, the ISR's shape and its
@@ -114,12 +121,6 @@ impl Draft<'_> {
         }
         Ok(())
     }
-}
-
-/// The part of a partition's state that the response carries.
-fn outcome(state: PartitionState) -> PartitionOutcome {
-    let PartitionState { leader, leader_epoch, partition_epoch, isr, recovery, .. } = state;
-    PartitionOutcome { leader, leader_epoch, partition_epoch, isr, recovery }
 }
 
 /// Checks that the sender leads the partition, and that its proposal is based on the current epochs.

@@ -128,6 +128,8 @@ pub struct PartitionOutcome {
     pub isr: Vec<BrokerId>,
     /// Whether the leader is recovering.
     pub recovery: Recovery,
+    /// Whether the ISR is below `min.insync.replicas`, of which the leader may know an older value.
+    pub is_below_min_isr: bool,
 }
 
 /// The result of one ISR proposal.

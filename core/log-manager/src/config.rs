@@ -55,6 +55,12 @@ pub enum SeededBug {
     RetentionBeforeMetadata,
     /// Retention runs on a broker that is cut off from the controllers.
     RetentionOnStaleMetadata,
+    /// Retention and compaction run on a replica that has yet to get the latest metadata.
+    DeletionBeforeQueuedUpdate,
+    /// A replica gets the settings of an image before its role in that image.
+    ConfigAppliedBeforeRole,
+    /// A stalled replica's queued role is replaced by a newer one, which is applied after the queued settings.
+    QueuedRoleMovesBehindConfig,
     /// A damaged replica never resigns.
     DamagedReplicaStays,
     /// A damaged replica sets its files aside while it can still be elected.

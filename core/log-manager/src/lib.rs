@@ -85,7 +85,7 @@ pub use hangs::{DiskHistory, FoundHangs, IoPurpose, SlowIo, find_hangs, is_repla
 pub use manager::{CleanerStats, LogManager};
 pub use metadata::RegisteredImage;
 pub use metadata_checkpoint::{METADATA_CHECKPOINT, MetadataWentBack};
-pub use replica_update::ReplicaUpdate;
+pub use replica_update::{ReplicaUpdate, UpdateQueue};
 pub use runtime::{NewReplica, Runtime};
 pub use store::{ACCEPT_DATA_LOSS, DirectoryIdentity};
 pub use topic_settings::TopicSettings;

@@ -1,4 +1,4 @@
-//! Proofs about the metadata. Each destructive operation takes one, and only this module creates them.
+//! Proofs about the metadata. Each destructive operation needs one, and only this module creates them.
 //!
 //! | Proof | Needed to | Without it |
 //! |---|---|---|

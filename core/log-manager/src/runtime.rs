@@ -12,7 +12,7 @@ use minikafka_model::{Now, Offset, TopicPartition};
 use minikafka_replication::{Effect, IsrProposal, Replica};
 
 use crate::event::LogEvent;
-use crate::replica_update::ReplicaUpdate;
+use crate::replica_update::{ReplicaUpdate, UpdateQueue};
 use crate::topic_settings::TopicSettings;
 
 /// A replica for the runtime to host.
@@ -54,23 +54,32 @@ pub trait Runtime {
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>);
 
-    /// Applies an update and returns its effects unperformed. If the replica is stalled, the runtime may
-    /// instead apply and perform it later, in order.
-    fn submit(&self, handle: &Self::Handle, update: ReplicaUpdate) -> Vec<Effect> {
-        let now = self.now();
-        let ((), effects) = self.lock(handle, |replica, out| update.apply(now, replica, out));
-        effects
+    /// The updates that wait for this replica.
+    fn updates<'a>(&self, handle: &'a Self::Handle) -> &'a UpdateQueue;
+
+    /// Applies an update under the replica's lock, and returns the effects unperformed.
+    ///
+    /// # Errors
+    /// Returns the update if the lock cannot be taken without waiting for the disk.
+    fn try_apply(&self, handle: &Self::Handle, update: ReplicaUpdate) -> Result<Vec<Effect>, ReplicaUpdate>;
+
+    /// Starts the task that applies the replica's [`UpdateQueue`], however long it must wait for the disk.
+    fn apply_queued(&self, handle: &Self::Handle);
+
+    /// Fails the requests for a stalled replica whose removal has to wait.
+    fn suspend_removed(&self, handle: &Self::Handle);
+
+    /// Whether a slow operation on the replica's files is in progress.
+    fn waits_for_disk(&self, handle: &Self::Handle) -> bool;
+
+    /// Whether the replica waits for its disk, or still has an update queued from such a wait.
+    fn is_stalled(&self, handle: &Self::Handle) -> bool {
+        !self.updates(handle).is_idle() || self.waits_for_disk(handle)
     }
 
-    /// Whether a slow operation on the replica's files is in progress, or updates wait for one.
-    fn is_stalled(&self, _: &Self::Handle) -> bool {
-        false
-    }
-
-    /// Whether the replica's lock can be taken without waiting for the disk. A background sync holds no lock.
-    fn can_lock(&self, handle: &Self::Handle) -> bool {
-        !self.is_stalled(handle)
-    }
+    /// Whether the replica has no update queued, and its lock can be taken without waiting for the disk. A
+    /// background sync holds no lock.
+    fn can_lock(&self, handle: &Self::Handle) -> bool;
 
     /// The high watermark of a replica whose log may be written. A runtime need not take the lock for it.
     fn high_watermark(&self, handle: &Self::Handle) -> Option<Offset> {
@@ -80,11 +89,9 @@ pub trait Runtime {
         })
     }
 
-    /// Waits briefly for the replica's lock to be free. Returns false if it stays taken, or if submitted
-    /// updates still wait to be applied.
-    fn wait_until_available(&self, _: &Self::Handle) -> bool {
-        true
-    }
+    /// Waits briefly for the replica's lock to be free. Returns false if it stays taken, or if an update is
+    /// queued. Without the log manager's main lock, either can change right afterwards.
+    fn wait_until_available(&self, handle: &Self::Handle) -> bool;
 
     /// Performs effects. Those that concern the disk go to [`LogManager::write_epochs`] and
     /// [`LogManager::schedule`].

@@ -62,6 +62,17 @@ impl ReplicaConfig {
         self.lag_time_max / 2
     }
 
+    /// Enables this bug.
+    #[cfg(feature = "seeded-bugs")]
+    pub(crate) fn seed_bug(&mut self, bug: SeededBug) {
+        self.seeded = Some(bug);
+    }
+
+    /// Does nothing without the `seeded-bugs` feature.
+    #[cfg(not(feature = "seeded-bugs"))]
+    #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
+    pub(crate) const fn seed_bug(&mut self, _bug: SeededBug) {}
+
     /// Whether this bug is enabled.
     #[cfg(feature = "seeded-bugs")]
     pub(crate) fn has(&self, bug: SeededBug) -> bool {

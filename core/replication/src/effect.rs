@@ -96,6 +96,8 @@ pub enum IsrResponse {
         leader_epoch: LeaderEpoch,
         /// The partition epoch of that ISR.
         partition_epoch: PartitionEpoch,
+        /// Whether that ISR is below `min.insync.replicas` as the controller knows it.
+        is_below_min_isr: bool,
     },
     /// INELIGIBLE_REPLICA or OPERATION_NOT_ATTEMPTED: nothing changed, so revert to the committed ISR.
     NotApplied,

@@ -255,6 +255,14 @@ impl Leader {
     ///
     /// A pending change ends only on proof of what the controller did. After a timeout it may have been
     /// committed, so going back to the old ISR could drop a replica that the controller can elect.
+    ///
+    /// An ISR below the controller's minimum stays pending until it arrives in the metadata, together with
+    /// that minimum. The response can overtake a change of the setting:
+    ///
+    /// 1. The operator raises `min.insync.replicas` from 1 to 2. Leader 1 has not received that yet.
+    /// 2. Leader 1 proposes to remove follower 2. The ISR is now below the minimum, so broker 2 enters the ELR.
+    /// 3. With the new ISR and its old minimum, broker 1 would commit `x` alone. If it then dies, broker 2 is
+    ///    elected without `x`.
     fn handle_isr_response(
         &mut self,
         replica: &mut ReplicaState,
@@ -278,12 +286,16 @@ impl Leader {
             Effect::Emit(ReplicaEvent::IsrRefused { reason, wanted, partition_epoch })
         };
         match response {
-            IsrResponse::Accepted { isr, leader_epoch, partition_epoch } => {
+            IsrResponse::Accepted { isr, leader_epoch, partition_epoch, is_below_min_isr } => {
+                seeded_bug!(replica.config, SmallIsrBeforeItsMinimum => let is_below_min_isr = false);
                 let is_changed = partition_epoch > proposal.partition_epoch;
                 // An equal partition epoch means that the ISR already matched the proposal (KAFKA-12751).
                 let already_matched = partition_epoch == proposal.partition_epoch && isr == proposed;
+                let is_accepted = leader_epoch == replica.leader_epoch && (is_changed || already_matched);
 
-                if leader_epoch == replica.leader_epoch && (is_changed || already_matched) {
+                if is_accepted && is_changed && is_below_min_isr {
+                    self.isr.await_metadata();
+                } else if is_accepted {
                     let event = self.commit_isr(replica, now, isr, partition_epoch);
                     out.push(Effect::Emit(event));
                     self.maybe_increment_high_watermark(replica, now, out);
@@ -313,7 +325,7 @@ impl Leader {
         }
     }
 
-    /// Applies newer metadata within the same leader epoch, which resolves any pending ISR change.
+    /// Applies metadata within the same leader epoch. A newer partition epoch resolves any pending ISR change.
     pub(crate) fn update_assignment_and_isr(
         &mut self,
         replica: &mut ReplicaState,

@@ -70,10 +70,10 @@ mod log_end;
 mod metadata;
 mod new_directories;
 mod outcome;
-mod produce;
-mod produce_all;
+mod pipelining;
 #[cfg(test)]
-mod produce_all_tests;
+mod pipelining_tests;
+mod produce;
 mod progress;
 mod purgatory;
 mod read;
@@ -117,13 +117,13 @@ pub use lifecycle::{
     Replaced, ShutDown,
 };
 pub use list_offsets::{EpochEndResult, ListOffsetsResult, OffsetLookup, OffsetSpec};
-pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, brokers_of};
+pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, ReplicaMetadata, brokers_of};
 pub use new_directories::{NewDirectories, Release, ReleaseScope};
 pub use outcome::{
     Acks, Bounds, Divergence, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas,
     TransactionRefusal, Written,
 };
-pub use produce::Produce;
+pub use produce::{ClientWrite, Produce};
 pub use progress::Progress;
 pub use read::{Isolation, ReadBatches, ReadLimit, ReadPlan, fetches_to_log_end};
 pub use reason::{LaggingReplica, Reason, UncommittedWrite};

@@ -1,9 +1,39 @@
 //! The parts of the metadata image that the runtime passes to a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use minikafka_metadata::{BrokerRegistration, Image, PartitionState};
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
+use minikafka_storage::LogConfig;
+
+use crate::config::ReplicaConfig;
+use crate::seeded::SeededBug;
+
+/// Everything that one metadata image says about a replica. A replica takes it only as a whole, because the
+/// rules for committing hold for each image, but not for a mix of two:
+///
+/// 1. Leader 1 is alone in an ISR that needs two members, so record `x` waits. Broker 1 freezes.
+/// 2. Broker 2 is elected from the ELR, without `x`. The operator lowers `min.insync.replicas` to 1.
+/// 3. Broker 1 wakes up. With the new minimum and its old role, it would acknowledge `x`, and then truncate it.
+#[derive(Debug, Clone)]
+pub struct ReplicaMetadata {
+    /// The partition's leader, ISR and assignment.
+    pub partition: PartitionMetadata,
+    /// The brokers' registrations, which show who may join the ISR.
+    pub brokers: Arc<Brokers>,
+    /// The topic's settings for replication.
+    pub config: ReplicaConfig,
+    /// The topic's settings for the log.
+    pub log_config: LogConfig,
+}
+
+impl ReplicaMetadata {
+    /// Enables a seeded bug for this update. It has no effect without the `seeded-bugs` feature.
+    pub fn seed_bug(&mut self, bug: SeededBug) {
+        self.config.seed_bug(bug);
+    }
+}
 
 /// The committed metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -39,6 +39,16 @@ pub struct Produce {
     pub deadline: Mono,
 }
 
+/// A batch from a client's Produce request.
+#[derive(Debug)]
+pub struct ClientWrite {
+    pub produce: Produce,
+    /// Only a batch that opens a transaction needs one (`verification.rs`).
+    pub guard: Option<VerificationGuard>,
+    /// Whether earlier requests of its connection have no response yet (`pipelining.rs`).
+    pub is_early: bool,
+}
+
 /// Who wrote a batch, like Kafka's `AppendOrigin`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AppendOrigin {
@@ -48,28 +58,48 @@ pub(crate) enum AppendOrigin {
 }
 
 impl Replica {
-    /// Checks a client's batch against the rules for transactions, and appends it. Every client batch takes
-    /// this path, unless it shares a disk write with others (`produce_all.rs`). Only a batch that opens a
-    /// transaction needs a `guard` (`verification.rs`).
+    /// Takes the writes of one connection in order, and returns a result for each that it has taken. An error
+    /// means that the batch breaks a rule for transactions.
     ///
-    /// # Errors
-    /// The batch breaks a rule for transactions.
-    pub fn produce_verified(
+    /// A write that cannot be decided yet is *held* (`pipelining.rs`): it stays in `writes`, with all behind
+    /// it. Pass it again once its request's turn has come and no [epoch
+    /// checkpoint](Replica::awaits_epoch_checkpoint) is pending.
+    pub fn produce(
         &mut self,
         now: Now,
-        produce: Produce,
-        guard: Option<VerificationGuard>,
+        writes: &mut Vec<ClientWrite>,
+        out: &mut Vec<Effect>,
+    ) -> Vec<Result<Produced, TransactionRefusal>> {
+        if self.can_produce_together(now, writes) {
+            return self.produce_together(now, std::mem::take(writes), out);
+        }
+
+        let mut results = Vec::with_capacity(writes.len());
+        let mut rest = std::mem::take(writes).into_iter().peekable();
+        while let Some(write) = rest.next_if(|write| !self.must_hold(write)) {
+            results.push(self.produce_one(now, write, out));
+        }
+        writes.extend(rest);
+        results
+    }
+
+    /// Checks one batch against the rules for transactions, and appends it.
+    fn produce_one(
+        &mut self,
+        now: Now,
+        ClientWrite { produce, guard, is_early }: ClientWrite,
         out: &mut Vec<Effect>,
     ) -> Result<Produced, TransactionRefusal> {
         if let Ok(batch) = &produce.batch {
             self.check_batch(batch.header(), guard)?;
         }
-        Ok(self.produce(now, produce, out))
-    }
 
-    /// Like [`Replica::produce_verified`], without the rules for transactions.
-    pub fn produce(&mut self, now: Now, produce: Produce, out: &mut Vec<Effect>) -> Produced {
-        self.append(now, produce, AppendOrigin::Client, out)
+        let ticket = produce.ticket;
+        let produced = self.append(now, produce, AppendOrigin::Client, out);
+        if is_early && let Produced::Waiting(written) = produced {
+            self.mark_early(ticket, written.last_offset);
+        }
+        Ok(produced)
     }
 
     /// Checks a write, appends it and decides when to respond. Only a leader accepts it.

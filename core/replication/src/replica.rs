@@ -4,7 +4,7 @@
 //! Most inputs are defined beside their rules: [`Replica::produce`] is in `produce.rs`, and so on.
 
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, SpareCapacity, Ticket, TopicPartition};
-use minikafka_storage::{Log, LogConfig, LogError, Reach};
+use minikafka_storage::{Log, LogError, Reach};
 
 use crate::config::ReplicaConfig;
 use crate::damage::Severity;
@@ -296,13 +296,6 @@ impl Replica {
         self.state().map(|state| &state.log)
     }
 
-    /// Replaces the log's settings, also while it is read-only: it may become writable again.
-    pub fn set_log_config(&mut self, config: LogConfig) {
-        if let Some(online) = self.online_mut() {
-            online.state.log.set_config(config);
-        }
-    }
-
     /// Runs maintenance (rolling, retention, flushing) that changes no offset except the log start. Returns
     /// `None` if it fails or the log must not be changed. `work` receives the log and the high watermark.
     pub fn with_log<T>(
@@ -338,7 +331,7 @@ impl Replica {
         self.as_leader().map(|(leader, _)| leader.since)
     }
 
-    /// Whether the runtime must hold writes until it has performed [`Effect::WriteEpochs`].
+    /// Whether this leader holds writes until the runtime has performed [`Effect::WriteEpochs`].
     pub fn awaits_epoch_checkpoint(&self) -> bool {
         self.as_leader().is_some_and(|(leader, replica)| leader.awaits_checkpoint(replica))
     }

@@ -9,10 +9,10 @@ use crate::event::ReplicaEvent;
 use crate::follower::{Follower, Next};
 use crate::invariant::invariant;
 use crate::leader::Leader;
-use crate::metadata::{Brokers, PartitionMetadata, Recovery};
+use crate::metadata::{Brokers, PartitionMetadata, Recovery, ReplicaMetadata};
 use crate::outcome::{ProduceDone, Written};
 use crate::reason::Reason;
-use crate::replica::{Online, Replica, Role};
+use crate::replica::{Replica, Role};
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
@@ -20,17 +20,21 @@ use crate::state::ReplicaState;
 const GENERATION_EPOCH_SHIFT: u32 = 32;
 
 impl Replica {
-    /// Applies committed metadata, ignoring anything older than the current state.
-    pub fn metadata(
-        &mut self,
-        now: Now,
-        metadata: &PartitionMetadata,
-        brokers: &Brokers,
-        out: &mut Vec<Effect>,
-    ) {
+    /// Applies one metadata image, unless it is older than the current state. The settings and the
+    /// registrations are only stored at first. Nothing is committed until the replica also has its role.
+    pub fn metadata(&mut self, now: Now, metadata: ReplicaMetadata, out: &mut Vec<Effect>) {
+        let ReplicaMetadata { partition, brokers, config, log_config } = metadata;
         self.run(out, |role, replica, out| {
-            role.set_brokers(replica, brokers);
-            role.apply_metadata(replica, now, metadata, out)
+            let is_stale = replica.partition_epoch.is_some_and(|applied| partition.partition_epoch < applied);
+            if is_stale {
+                return Ok(());
+            }
+
+            role.set_config(replica, now.mono, config);
+            seeded_bug!(replica.config, ConfigBeforeRole => if let Role::Leader(leader) = role { leader.maybe_increment_high_watermark(replica, now.mono, out) });
+            replica.log.set_config(log_config);
+            role.set_brokers(replica, now.mono, &brokers);
+            role.apply_metadata(replica, now, &partition, out)
         });
     }
 
@@ -50,38 +54,6 @@ impl Replica {
         let replica = self.state()?;
         let is_known = replica.partition_epoch.is_some() && !replica.predates_assignment;
         is_known.then_some(replica.leader_epoch)
-    }
-
-    /// Applies a change of the brokers' registrations: one is fenced, unfenced, shutting down or has a new
-    /// epoch. That changes which followers may join the ISR, and so which ones the high watermark waits for.
-    pub fn brokers_changed(&mut self, now: Mono, brokers: &Brokers, out: &mut Vec<Effect>) {
-        self.run_as_leader(out, |leader, replica, _| leader.record_returned_followers(replica, now, brokers));
-        if let Some(Online { role, state }) = self.online_mut() {
-            role.set_brokers(state, brokers);
-        }
-
-        self.run_as_leader(out, |leader, replica, out| {
-            leader.maybe_increment_high_watermark(replica, now, out);
-            leader.maybe_expand_isr_with_parked(replica, now, out);
-            leader.handle_stragglers(replica, now, out);
-        });
-    }
-
-    /// Applies a new configuration. A lower `min.insync.replicas` can commit waiting writes.
-    pub fn reconfigure(&mut self, now: Mono, config: ReplicaConfig, out: &mut Vec<Effect>) {
-        if let Some(online) = self.online_mut() {
-            online.state.config = config;
-        }
-
-        self.run_as_leader(out, |leader, replica, out| {
-            leader.maybe_increment_high_watermark(replica, now, out);
-
-            // `minikafka.replica.straggler.ms` may have been set while writes wait for a slow follower.
-            if let Some(last_offset) = leader.purgatory.last_awaiting_commit() {
-                leader.watch_write(replica, now, last_offset);
-            }
-            leader.handle_stragglers(replica, now, out);
-        });
     }
 
     /// Completes [`Effect::WriteEpochs`]: a leader starts accepting writes, and a follower appends its held
@@ -131,8 +103,8 @@ impl Replica {
 }
 
 impl Role {
-    /// Takes the role that the metadata gives this replica. Within a leader epoch, only the assignment and
-    /// the ISR can change.
+    /// Takes the role that the metadata gives this replica. Within a leader epoch the role stays. A leader
+    /// then adopts the assignment and the ISR, and commits what they and the new settings allow.
     ///
     /// A new leader epoch resets the followers' progress even if the leader is unchanged (KAFKA-7164). They
     /// may have truncated what they acknowledged before.
@@ -143,11 +115,6 @@ impl Role {
         metadata: &PartitionMetadata,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        let is_stale = replica.partition_epoch.is_some_and(|applied| metadata.partition_epoch < applied);
-        if is_stale {
-            return Ok(());
-        }
-
         let is_new_epoch = replica.partition_epoch.is_none() || metadata.leader_epoch > replica.leader_epoch;
         let leads = metadata.leader == Some(replica.broker_id);
         replica.has_unclean_leader = metadata.recovery == Recovery::Recovering;
@@ -286,14 +253,29 @@ impl Role {
         replica.wake_all_consumers(out);
     }
 
+    /// Stores the topic's settings.
+    fn set_config(&mut self, replica: &mut ReplicaState, now: Mono, config: ReplicaConfig) {
+        let has_changed = replica.config != config;
+        replica.config = config;
+
+        // `minikafka.replica.straggler.ms` may have been set while writes wait for a slow follower.
+        if has_changed
+            && let Some(leader) = self.as_leader_mut()
+            && let Some(last_offset) = leader.purgatory.last_awaiting_commit()
+        {
+            leader.watch_write(replica, now, last_offset);
+        }
+    }
+
     /// Stores the brokers' registrations.
     ///
     /// A leader also adds each follower whose registration has changed to `throttled` until its next fetch,
     /// so that the high watermark does not wait for it unless it is in the ISR. A follower that returns after
     /// a restart or fencing may be delayed by its replication throttle before it fetches. Its earlier
     /// progress would meanwhile make it look as if it were about to join the ISR.
-    fn set_brokers(&mut self, replica: &mut ReplicaState, brokers: &Brokers) {
+    fn set_brokers(&mut self, replica: &mut ReplicaState, now: Mono, brokers: &Brokers) {
         if let Some(leader) = self.as_leader_mut() {
+            leader.record_returned_followers(replica, now, brokers);
             let changed = leader.followers.keys().filter(|id| replica.brokers.get(id) != brokers.get(id));
             leader.throttled.extend(changed);
         }

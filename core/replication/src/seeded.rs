@@ -13,6 +13,10 @@ pub enum SeededBug {
     HighWatermarkOverCommittedIsr,
     /// The high watermark moves while the ISR is below the minimum (KAFKA-15583).
     HighWatermarkBelowMinIsr,
+    /// A leader commits by the settings of a new image before it takes its role in that image.
+    ConfigBeforeRole,
+    /// A leader takes an ISR below the controller's minimum from the response to its proposal.
+    SmallIsrBeforeItsMinimum,
     /// A follower joins the ISR although it lacks what lies below the start of the leader's epoch
     /// (KAFKA-7128).
     JoinWithoutEpochStart,

@@ -91,7 +91,7 @@ impl Replica {
     /// verified transaction, and any other batch must not come from a producer with an open one.
     ///
     /// `Ok` does not mean that the batch will be appended. A duplicate, a wrong sequence or a write to a
-    /// follower passes here, so that [`Replica::produce`] gives its usual response.
+    /// follower passes here, so that the append gives its usual response.
     pub(crate) fn check_batch(
         &self,
         batch: &BatchHeader,

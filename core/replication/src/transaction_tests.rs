@@ -52,7 +52,7 @@ impl Partition {
 
     /// Starts a leader epoch. The first member of the ISR leads, and broker 2 never fetches.
     fn elect(&mut self, epoch: i32, isr: &[i32]) {
-        let metadata = PartitionMetadata {
+        let partition = PartitionMetadata {
             adding: Default::default(),
             needed_by_reassignment: Default::default(),
             replicas: vec![BrokerId(1), BrokerId(2)],
@@ -62,7 +62,13 @@ impl Partition {
             partition_epoch: PartitionEpoch(epoch),
             recovery: Recovery::Recovered,
         };
-        self.0.metadata(NOW, &metadata, &Brokers::new(), &mut Vec::new());
+        let metadata = ReplicaMetadata {
+            partition,
+            brokers: Arc::default(),
+            config: ReplicaConfig::default(),
+            log_config: LogConfig::default(),
+        };
+        self.0.metadata(NOW, metadata, &mut Vec::new());
         self.0.epochs_written(NOW, LeaderEpoch(epoch), &mut Vec::new());
     }
 
@@ -80,7 +86,8 @@ impl Partition {
         let batch = Batch::from_client(builder.finish(CompressionType::None, Some(stamp)).unwrap()).unwrap();
         let batch = batch.check(&CheckRules::default(), NOW.wall);
         let produce = Produce { batch, acks: Acks::Leader, ticket: Ticket(0), deadline: NOW.mono };
-        code(self.0.produce_verified(NOW, produce, guard, &mut Vec::new()))
+        let mut writes = vec![ClientWrite { produce, guard, is_early: false }];
+        code(self.0.produce(NOW, &mut writes, &mut Vec::new()).remove(0))
     }
 
     fn write(&mut self, stamp: ProducerStamp, guard: Option<VerificationGuard>) -> ErrorCode {

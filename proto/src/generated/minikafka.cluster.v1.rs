@@ -218,6 +218,9 @@ pub struct AlterPartitionResult {
     pub isr: ::prost::alloc::vec::Vec<i32>,
     #[prost(bool, tag = "8")]
     pub recovering: bool,
+    /// The ISR is below the controller's min.insync.replicas, so the leader takes it only from the metadata.
+    #[prost(bool, tag = "9")]
+    pub below_min_isr: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterPartitionResponse {

@@ -156,6 +156,13 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn broker_mut(&mut self, id: BrokerId) -> Option<&mut Broker> {
+        match &mut self.machine(Node::Broker(id)).process {
+            Some(Process::Broker(broker)) => Some(broker),
+            _ => None,
+        }
+    }
+
     /// The state of a partition on the broker that the committed metadata names as its leader.
     pub(crate) fn leader_status(&self, at: TopicPartition) -> Option<ReplicaStatus> {
         let hosted = self.broker(self.image().partition(at)?.leader?)?.rt.get(at)?;

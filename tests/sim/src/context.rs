@@ -49,6 +49,13 @@ pub(crate) enum Timer {
     Fetcher(BrokerId),
     Serve(StreamId),
     EpochsWritten(u64),
+    /// The next step of the task that updates the replica with this instance number.
+    QueuedUpdate(u64),
+    SlowCheckpoint(u64),
+    /// A broker's stalls end, and it can apply metadata again.
+    DiskRecovered,
+    /// A connection tries again the write that its replica has held.
+    HeldWrite(StreamId),
     CallTimeout(u64),
     PlannedStop,
 }

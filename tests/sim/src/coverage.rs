@@ -71,6 +71,10 @@ kinds! {
         WrongDirectoriesAfterFullStop,
         WrongDirectoriesInRollingRestart,
         DiskHang,
+        StaleReplicas,
+        MinIsrChange,
+        MinIsrLoweredBehindLeader,
+        MinIsrRaisedBehindLeader,
     }
 }
 
@@ -161,6 +165,10 @@ kinds! {
         RetentionInMidSync,
         TruncationInMidSync,
         PowerLossInMidSync,
+        UpdateQueued,
+        ChangesAppliedAtOnce,
+        WriteHeldForCheckpoint,
+        EarlyWriteResumed,
     }
 }
 

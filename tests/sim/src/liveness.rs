@@ -57,6 +57,7 @@ impl Cluster {
             let broker = self.broker(*id).ok_or_else(|| format!("broker {id} is down"))?;
             ensure!(self.is_active(broker), "broker {id} is not active");
             ensure!(broker.image.offset() == image.offset(), "broker {id} has stale metadata");
+            ensure!(!broker.has_unapplied_metadata(), "the replicas of broker {id} have stale metadata");
             ensure!(broker.rt.logs.repairs_in_progress() == 0, "broker {id} has an unrepaired replica");
         }
         for (at, state) in image.partitions() {

@@ -1,8 +1,9 @@
 //! Applies committed metadata to the local replicas. The broker calls it for each new image.
 //!
-//! The first image opens the logs (`startup.rs`). A later one is applied in this order: deletions, settings,
-//! new logs, leaders, then followers. Deletions come first, because a topic that was deleted and created
-//! again needs the same directory names.
+//! The first image opens the logs (`startup.rs`). A later one is applied in this order: deletions, new logs,
+//! the leaders whose partitions have changed, such followers, and then the replicas for which only a setting or
+//! a registration has changed. Deletions come first, because a topic that was deleted and created again needs
+//! the same directory names. Each replica gets the image in one step (`replica_update.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,14 +11,12 @@ use std::sync::atomic::Ordering;
 
 use minikafka_metadata::{ConfigResource, Delta, LocalPlan, MINIKAFKA_VERSION, local_plan};
 use minikafka_model::{TopicId, TopicPartition, seeded_bug};
-use minikafka_replication::brokers_of;
 
 use super::assignments::AssignedSince;
 use super::{LogManager, Logs, State, lock};
 use crate::config::SeededBug;
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::MetadataWentBack;
-use crate::replica_update::ReplicaUpdate;
 use crate::runtime::Runtime;
 use crate::store::Source;
 use crate::topic_settings::TopicSettings;
@@ -67,22 +66,18 @@ impl<H: Clone> LogManager<H> {
         self.checkpoint_before_use(rt, logs, delta, &plan, &new_logs);
 
         self.remove_replicas(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());
-        self.reconfigure(rt, logs, &delta.configs);
+        let reconfigured = self.resolve_changed_settings(rt, logs, &delta.configs);
         self.open_logs(rt, logs, new_logs);
         logs.update_being_added(changed.iter().copied());
 
         // Clients wait only for the leaders.
-        logs.assign_roles(rt, plan.lead.keys());
+        logs.update_replicas(rt, plan.lead.keys());
         rt.leaders_ready();
-        logs.assign_roles(rt, plan.follow.keys());
+        logs.update_replicas(rt, plan.follow.keys());
 
-        // The changed replicas have received the brokers' registrations with their roles.
-        if !delta.brokers.is_empty() {
-            let brokers = Arc::new(brokers_of(&logs.image));
-            for hosted in logs.hosted.values().filter(|hosted| !changed.contains(&hosted.at)) {
-                hosted.update(rt, ReplicaUpdate::Brokers(Arc::clone(&brokers)));
-            }
-        }
+        let affected =
+            if delta.brokers.is_empty() { reconfigured } else { logs.hosted.keys().copied().collect() };
+        logs.update_replicas(rt, affected.iter().filter(|at| !changed.contains(at)));
     }
 
     /// Records on disk that this metadata was applied, before any log depends on it. If the controllers are
@@ -115,15 +110,17 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Gives new settings to each replica whose topic, or whose broker's defaults, are among `changed`.
-    fn reconfigure(
+    /// Resolves the settings of each partition whose topic, or whose broker's defaults, are among `changed`.
+    /// Returns those partitions. Their replicas have yet to be updated.
+    fn resolve_changed_settings(
         &self,
         rt: &impl Runtime<Handle = H>,
         logs: &mut Logs<H>,
         changed: &BTreeSet<ConfigResource>,
-    ) {
+    ) -> Vec<TopicPartition> {
+        let mut reconfigured = Vec::new();
         if changed.is_empty() {
-            return;
+            return reconfigured;
         }
 
         // Raise the version first, so that the cleaner does not go on with settings that it checked earlier.
@@ -137,10 +134,11 @@ impl<H: Clone> LogManager<H> {
                 continue;
             }
             hosted.settings = self.settings(&mut resolved, &logs.image, hosted.at.topic);
+            hosted.log_config = hosted.settings.log_config(rt.random());
             rt.configure(&hosted.handle, Arc::clone(&hosted.settings));
-            let config = hosted.settings.log_config(rt.random());
-            hosted.update(rt, ReplicaUpdate::Config(config, hosted.settings.replica.clone()));
+            reconfigured.push(hosted.at);
         }
+        reconfigured
     }
 
     /// Resolves a topic's settings, once for all partitions that share `cache`.

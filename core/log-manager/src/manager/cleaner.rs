@@ -362,7 +362,7 @@ impl<H: Clone> LogManager<H> {
                 }
 
                 let work = work.take()?;
-                let is_current = lock(&self.lease).current(rt.now().mono).is_some();
+                let is_current = self.current_for(rt, hosted).is_some();
                 if !is_current || replica.damage().is_some() {
                     return None;
                 }

@@ -119,7 +119,7 @@ impl<H: Clone> LogManager<H> {
             let reason = restored_reason(hosted.lineage(rt).unwrap_or_default().end);
             rt.update(&hosted.handle, |replica, out| replica.mark_damaged(reason, Severity::Restored, out));
         }
-        logs.assign_roles(rt, [&hosted.at]);
+        logs.update_replicas(rt, [&hosted.at]);
         Ok(())
     }
 
@@ -223,7 +223,7 @@ impl<H: Clone> LogManager<H> {
                 replica.with_log(out, |log, high_watermark| log.advance_start(start.min(high_watermark)))
             });
         }
-        logs.assign_roles(rt, [&hosted.at]);
+        logs.update_replicas(rt, [&hosted.at]);
 
         // As after a restart, the reopened log counts as healthy until something reads its damaged batch.
         // Start the scrub, the background search for damage, so that this happens soon.

@@ -18,7 +18,6 @@ use minikafka_storage::{CheckpointName, LogError};
 use super::{Departure, Hosted, LogManager, Logs, lock};
 use crate::event::LogEvent;
 use crate::garbage::Garbage;
-use crate::replica_update::ReplicaUpdate;
 use crate::runtime::Runtime;
 
 impl<H: Clone> LogManager<H> {
@@ -45,7 +44,7 @@ impl<H: Clone> LogManager<H> {
 
     /// Ends one replica, forgets its state, and decides what becomes of its files.
     fn remove_replica(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, hosted: &Hosted<H>) {
-        hosted.update(rt, ReplicaUpdate::Removal);
+        hosted.remove(rt);
         let delay = hosted.settings.delete_delay();
 
         // With a name conflict, the directory of this name belongs to another topic.

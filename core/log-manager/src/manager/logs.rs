@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use minikafka_metadata::PartitionState;
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, TopicPartition};
-use minikafka_replication::{PartitionMetadata, brokers_of};
-use minikafka_storage::{CheckpointName, Log};
+use minikafka_replication::{PartitionMetadata, ReplicaMetadata, brokers_of};
+use minikafka_storage::{CheckpointName, Log, LogConfig};
 
 use crate::event::RepairStatus;
 use crate::marked_logs::MarkedLogs;
@@ -73,6 +73,8 @@ pub(super) struct Hosted<H> {
     /// How the runtime finds the replica.
     pub(super) handle: H,
     pub(super) settings: Arc<TopicSettings>,
+    /// The log's part of `settings`, with its own share of `segment.jitter.ms`.
+    pub(super) log_config: LogConfig,
     /// When `flush.ms` last queued a sync, or else when the log was opened.
     pub(super) last_flush: Mono,
     /// When this process created the log. `None` for a log from an earlier process.
@@ -161,25 +163,30 @@ impl<H> Logs<H> {
 }
 
 impl<H: Clone> Logs<H> {
-    /// Makes these replicas leaders or followers. Their effects are performed in one batch, so that their
-    /// epoch checkpoints are written together.
-    pub(super) fn assign_roles<'a>(
+    /// Gives these replicas the current image: their roles and settings, and the brokers' registrations. Their
+    /// effects are performed in one batch, so that their epoch checkpoints are written together.
+    pub(super) fn update_replicas<'a>(
         &self,
         rt: &impl Runtime<Handle = H>,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
     ) {
         let brokers = Arc::new(brokers_of(&self.image));
         let effects = partitions.into_iter().filter_map(|at| {
-            let handle = &self.hosted.get(at)?.handle;
+            let Hosted { handle, settings, log_config, .. } = self.hosted.get(at)?;
             let state = self.image.partition(*at)?;
             if state.leader == Some(self.broker) && self.has_set_aside(*at) {
-                // The set-aside log may be more complete. `take_over` chooses, and then assigns the role.
+                // The set-aside log may be more complete. `take_over` chooses, and then updates the replica.
+                rt.updates(handle).withhold();
                 return None;
             }
 
-            let metadata = PartitionMetadata::from(&**state);
-            let effects = rt.submit(handle, ReplicaUpdate::Role(metadata, Arc::clone(&brokers)));
-            Some((handle.clone(), effects))
+            let update = ReplicaUpdate::Assigned(Box::new(ReplicaMetadata {
+                partition: PartitionMetadata::from(&**state),
+                brokers: Arc::clone(&brokers),
+                config: settings.replica.clone(),
+                log_config: log_config.clone(),
+            }));
+            Some((handle.clone(), rt.updates(handle).submit(rt, handle, update)))
         });
         rt.perform(effects.collect());
     }
@@ -206,9 +213,9 @@ impl<H> Hosted<H> {
 }
 
 impl<H: Clone> Hosted<H> {
-    /// Applies an update and performs its effects. If the replica's disk is stalled, both may happen later.
-    pub(super) fn update(&self, rt: &impl Runtime<Handle = H>, update: ReplicaUpdate) {
-        let effects = rt.submit(&self.handle, update);
+    /// Ends the replica. If its disk is stalled, that may happen later.
+    pub(super) fn remove(&self, rt: &impl Runtime<Handle = H>) {
+        let effects = rt.updates(&self.handle).submit(rt, &self.handle, ReplicaUpdate::Removal);
         if !effects.is_empty() {
             rt.perform(vec![(self.handle.clone(), effects)]);
         }

@@ -35,15 +35,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use minikafka_model::{ClusterId, LeaderEpoch, Mono, PartitionIndex, SteadyClock, TopicPartition};
+use minikafka_model::{
+    ClusterId, LeaderEpoch, Mono, PartitionIndex, SteadyClock, TopicPartition, seeded_bug,
+};
 use minikafka_replication::{Effect, Next};
 use minikafka_storage::{DirectoryError, Disk, EpochCheckpoint, Reach, Reserve, SyncUpto};
 
 use crate::backlog::DiskBacklog;
-use crate::config::LogManagerConfig;
+use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::{RepairStage, RepairStatus};
 use crate::garbage::{Garbage, GarbageQueue};
-use crate::metadata::MetadataLease;
+use crate::metadata::{Current, MetadataLease};
 use crate::metadata_checkpoint::MetadataCheckpoint;
 use crate::runtime::Runtime;
 use crate::store::{DirectoryIdentity, Inventory, Store};
@@ -232,6 +234,14 @@ impl<H: Clone> LogManager<H> {
     /// applied all committed metadata.
     pub fn metadata_is_current(&self, now: Mono) {
         lock(&self.lease).confirm(now);
+    }
+
+    /// Returns a proof if this replica has the committed metadata: the lease is current, and no update waits
+    /// for it. Call it under the replica's lock, because the wait for that lock has no limit.
+    fn current_for(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Option<Current> {
+        let is_behind = rt.updates(&hosted.handle).is_behind();
+        seeded_bug!(self.config, DeletionBeforeQueuedUpdate => let is_behind = false);
+        if is_behind { None } else { lock(&self.lease).current(rt.now().mono) }
     }
 
     /// Performs [`Effect::WriteEpochs`]: writes a replica's `leader-epoch-checkpoint` on the calling thread,

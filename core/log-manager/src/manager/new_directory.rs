@@ -82,7 +82,7 @@ impl<H: Clone> LogManager<H> {
 
         drop(hosted.take_log(rt));
         self.open_logs(rt, logs, vec![(at, Source::New)]);
-        logs.assign_roles(rt, [&at]);
+        logs.update_replicas(rt, [&at]);
     }
 
     /// Unmarks the new logs that are in sync. An unhealthy or stalled replica keeps its mark, because it may

@@ -91,7 +91,7 @@ impl<H: Clone> LogManager<H> {
         });
         for batch in unopened.collect::<Vec<_>>().chunks(CREATION_THREADS) {
             self.open_logs(rt, logs, batch.to_vec());
-            logs.assign_roles(rt, batch.iter().map(|(at, _)| at));
+            logs.update_replicas(rt, batch.iter().map(|(at, _)| at));
 
             // The remaining logs would most likely meet the same shortage.
             let all_failed = batch.iter().all(|(at, _)| logs.unhealthy.contains_key(at));
@@ -153,9 +153,11 @@ impl<H: Clone> LogManager<H> {
 
         let handles = rt.add(replicas);
         debug_assert_eq!(handles.len(), plans.len(), "each replica has a handle");
-        for (OpenPlan { at, topic, settings, source, .. }, handle) in plans.into_iter().zip(handles) {
+        for (OpenPlan { at, topic, settings, config, source, .. }, handle) in plans.into_iter().zip(handles) {
             let created_at = if matches!(source, Source::New) { Some(now.mono) } else { None };
-            logs.hosted.insert(at, Hosted { at, topic, handle, settings, last_flush: now.mono, created_at });
+            let hosted =
+                Hosted { at, topic, handle, settings, log_config: config, last_flush: now.mono, created_at };
+            logs.hosted.insert(at, hosted);
             self.assert_consistent(logs, at);
         }
         scanned

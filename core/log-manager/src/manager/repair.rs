@@ -462,7 +462,7 @@ impl<H: Clone> LogManager<H> {
         // the old files are deleted early only when the new log learns from the leader that the log start has
         // passed them.
         self.reserve.create_partition(&dir, || self.open_logs(rt, logs, vec![(at, Source::New)]));
-        logs.assign_roles(rt, [&at]);
+        logs.update_replicas(rt, [&at]);
         Ok(())
     }
 

@@ -17,7 +17,6 @@ use super::{Hosted, LogManager, State, lock};
 use crate::config::SeededBug;
 use crate::event::LogEvent;
 use crate::garbage::Garbage;
-use crate::metadata::Current;
 use crate::runtime::Runtime;
 use crate::sync_queue::{AwaitedSnapshot, SyncTask};
 use crate::tasks::{Deletion, Task};
@@ -32,9 +31,9 @@ impl<H: Clone> LogManager<H> {
     pub(super) fn apply_retention(&self, rt: &impl Runtime<Handle = H>, due: Mono) -> bool {
         seeded_bug!(self.config, RetentionBeforeMetadata => self.retain_with_defaults(rt));
         seeded_bug!(self.config, RetentionOnStaleMetadata => self.metadata_is_current(rt.now().mono));
-        self.for_each_log_while_current(rt, |hosted, current| {
+        self.for_each_log_while_current(rt, |hosted| {
             if hosted.created_at.is_none_or(|created| created <= due) {
-                self.retain(rt, hosted, current);
+                self.retain(rt, hosted);
             }
         })
     }
@@ -56,7 +55,7 @@ impl<H: Clone> LogManager<H> {
     ) {
         let current = lock(&self.lease).current(rt.now().mono);
         match (deletion, current) {
-            (Deletion::Expired, Some(current)) => self.retain(rt, hosted, current),
+            (Deletion::Expired, Some(_)) => self.retain(rt, hosted),
             (Deletion::Expired, None) => {
                 lock(&self.tasks).postpone(Task::Delete(Deletion::Expired), hosted.at);
                 self.delete_below_log_start(rt, hosted);
@@ -75,31 +74,40 @@ impl<H: Clone> LogManager<H> {
     /// visited.
     pub(super) fn expire_producers(&self, rt: &impl Runtime<Handle = H>) -> bool {
         let now = self.expiry_time(rt);
-        self.for_each_log_while_current(rt, |hosted, _| {
-            hosted.with_log(rt, |log| log.expire_producers(now));
+        self.for_each_log_while_current(rt, |hosted| {
+            hosted.with_log(rt, |log| self.current_for(rt, hosted).map(|_| log.expire_producers(now)));
         })
     }
 
     /// Runs `work` on each log for as long as the metadata is current. Returns false if it had to stop.
-    fn for_each_log_while_current(&self, rt: &impl Runtime, work: impl Fn(&Hosted<H>, Current)) -> bool {
-        let current = || lock(&self.lease).current(rt.now().mono);
-        if current().is_none() {
+    fn for_each_log_while_current(&self, rt: &impl Runtime, work: impl Fn(&Hosted<H>)) -> bool {
+        let is_current = || lock(&self.lease).current(rt.now().mono).is_some();
+        if !is_current() {
             return false;
         }
 
         for hosted in &self.all_hosted() {
-            let Some(proof) = current() else { return false };
-            work(hosted, proof);
+            if !is_current() {
+                return false;
+            }
+            work(hosted);
         }
         true
     }
 
     /// Deletes one group of a log's expired segments. When no more are due, it reports a timestamp in the
     /// future that keeps the oldest segment from expiring.
-    fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, _: Current) {
+    ///
+    /// The metadata may have changed during the wait for the replica's lock. If the replica lacks that change,
+    /// only the segments below the log start are deleted.
+    fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) {
         let now = self.expiry_time(rt);
         let mut future_segment = None;
         self.delete_group(rt, hosted, Deletion::Expired, |log, high_watermark| {
+            if self.current_for(rt, hosted).is_none() {
+                return log.delete_group_below_start(rt.now().wall);
+            }
+
             let retained = log.retain_group(now, high_watermark)?;
             if let Remainder::Nothing = retained.remainder {
                 future_segment = log.future_timestamp(rt.now().wall);

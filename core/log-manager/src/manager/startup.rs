@@ -154,7 +154,7 @@ impl<H: Clone> LogManager<H> {
         rt.emit(LogEvent::Recovery { logs: existing, recovered, clean, took_ms });
         self.report_compacted_topics(rt, &logs);
 
-        logs.assign_roles(rt, logs.hosted.keys());
+        logs.update_replicas(rt, logs.hosted.keys());
         rt.leaders_ready();
         Ok(logs)
     }

@@ -10,8 +10,8 @@ use minikafka_model::{
     TopicPartition, Uuid, WallMs,
 };
 use minikafka_replication::{
-    Brokers, Divergence, Effect, FetchResponse, Fetched, LeaderBounds, Next, PartitionMetadata, Recovery,
-    Replica, ReplicaConfig,
+    Divergence, Effect, FetchResponse, Fetched, LeaderBounds, Next, PartitionMetadata, Recovery, Replica,
+    ReplicaConfig, ReplicaMetadata,
 };
 use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk, SimFault, SimOp};
 
@@ -46,11 +46,12 @@ impl Follower {
             now: NOW.wall,
         };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let config = LogConfig { flush_messages: Some(1), ..LogConfig::default() };
-        let (log, _) = Log::open(&shared, Path::new("/data/t-0"), config, opening).expect("a new log");
+        let log_config = LogConfig { flush_messages: Some(1), ..LogConfig::default() };
+        let (log, _) =
+            Log::open(&shared, Path::new("/data/t-0"), log_config.clone(), opening).expect("a new log");
         let at = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(0) };
         let mut replica = Replica::new(at, me, log, None, ReplicaConfig::default());
-        let metadata = PartitionMetadata {
+        let partition = PartitionMetadata {
             adding: Default::default(),
             needed_by_reassignment: Default::default(),
             replicas: vec![leader, me],
@@ -60,7 +61,13 @@ impl Follower {
             partition_epoch: PartitionEpoch(1),
             recovery: Recovery::Recovered,
         };
-        replica.metadata(NOW, &metadata, &Brokers::new(), &mut Vec::new());
+        let metadata = ReplicaMetadata {
+            partition,
+            brokers: Arc::default(),
+            config: ReplicaConfig::default(),
+            log_config,
+        };
+        replica.metadata(NOW, metadata, &mut Vec::new());
         let mut follower = Follower { disk, replica };
         follower.fetch(0);
         follower.fetch(0);

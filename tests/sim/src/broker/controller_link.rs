@@ -46,7 +46,7 @@ pub(super) struct Link {
     /// The CRC-32 of the last applied entry, unless it came in a snapshot.
     checksum: Option<u32>,
     /// The last metadata that the replicas have seen, while newer changes are held back.
-    held_at: Option<Image>,
+    pub(super) held_at: Option<Image>,
     logs_open: bool,
     ready: bool,
 }
@@ -295,7 +295,8 @@ impl Broker {
             }
             FeedItem::Progress(end) => {
                 self.exit_if_replaced(self.image.broker(self.id).map(|it| it.epoch));
-                if self.link.logs_open && self.image.offset().is_some_and(|applied| applied.next() >= end) {
+                let has_applied_image = self.link.logs_open && self.link.held_at.is_none();
+                if has_applied_image && self.image.offset().is_some_and(|applied| applied.next() >= end) {
                     self.rt.logs.metadata_is_current(self.cx.now());
                     if !std::mem::replace(&mut self.link.ready, true) {
                         self.update_lifecycle(BrokerLifecycle::ready);
@@ -306,14 +307,18 @@ impl Broker {
         Ok(())
     }
 
-    /// Keeps changes from the replicas until [`Broker::release_metadata`].
+    /// Keeps changes from the replicas until [`Broker::release_metadata`], as a real broker does while the
+    /// creation of a log hangs. Clients and coordinators see them at once.
     pub(crate) fn hold_metadata(&mut self) {
-        self.link.held_at = Some(self.image.clone());
+        if self.link.logs_open && self.link.held_at.is_none() {
+            self.link.held_at = Some(self.image.clone());
+        }
     }
 
     /// Applies the held changes as one, as a snapshot does.
-    pub(crate) fn release_metadata(&mut self) {
+    pub(super) fn release_metadata(&mut self) {
         if let Some(old) = self.link.held_at.take() {
+            self.cx.count(Event::ChangesAppliedAtOnce);
             self.image_changed(&Delta::between(&old, &self.image));
         }
     }
@@ -360,5 +365,6 @@ fn isr_response(response: Option<Response>) -> IsrResponse {
         isr: it.isr.into_iter().collect(),
         leader_epoch: it.leader_epoch,
         partition_epoch: it.partition_epoch,
+        is_below_min_isr: it.is_below_min_isr,
     })
 }

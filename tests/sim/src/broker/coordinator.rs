@@ -68,6 +68,7 @@ impl Broker {
         let hosted = admin::partition(&self.image, OFFSETS_TOPIC, 0).and_then(|at| self.rt.get(at));
         if shard.is_inactive()
             && let Some(hosted) = hosted
+            && self.image.partition(hosted.at).is_some_and(|state| state.leader == Some(self.id))
         {
             if hosted.replica.borrow().expects_writes() {
                 let result = Box::new(Err(ErrorCode::CoordinatorLoadInProgress));

@@ -12,6 +12,7 @@ mod replication;
 mod requests;
 mod runtime;
 mod share;
+mod stalls;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -99,6 +100,11 @@ impl Broker {
         })
     }
 
+    /// Whether a replica may lack some of the metadata in [`Broker::image`].
+    pub(crate) fn has_unapplied_metadata(&self) -> bool {
+        self.link.held_at.is_some() || !self.rt.stalls.is_empty()
+    }
+
     /// The epoch of this process's registration.
     pub(crate) fn epoch(&self) -> Option<BrokerEpoch> {
         self.link.epoch
@@ -180,6 +186,13 @@ impl Broker {
             Timer::Fetcher(leader) => self.fetch(leader),
             Timer::Serve(stream) => self.serve(stream),
             Timer::EpochsWritten(id) => self.write_epochs(id),
+            Timer::QueuedUpdate(instance) => self.continue_update_task(instance),
+            Timer::SlowCheckpoint(id) => self.finish_slow_checkpoint(id),
+            Timer::DiskRecovered => {
+                self.rt.stalls.end_all();
+                self.release_metadata();
+            }
+            Timer::HeldWrite(stream) => self.drive_connection(stream),
             Timer::Sync | Timer::SlowSync => unreachable!("only controllers set them"),
         }
     }

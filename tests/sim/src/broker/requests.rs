@@ -49,11 +49,9 @@ impl Broker {
     }
 
     pub(super) fn complete_write(&mut self, ticket: Ticket, done: &ProduceDone) {
-        let code = done.code();
-        let result = if code == ErrorCode::None { Ok(done.written().base_offset) } else { Err((code, None)) };
         match self.parked.remove(&ticket) {
-            Some(Parked::Write { stream, id }) => self.complete_started_write(stream, id, result),
-            Some(Parked::Transactional { caller, call }) => self.respond((caller, call), code),
+            Some(Parked::Write { stream, id }) => self.complete_started_write(stream, id, done),
+            Some(Parked::Transactional { caller, call }) => self.respond((caller, call), done.code()),
             _ => {}
         }
     }

@@ -7,11 +7,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_log_manager::{LogEvent, LogManager, LogManagerConfig, NewReplica, Runtime, TopicSettings};
-use minikafka_model::{BrokerId, DirectoryId, Now, TopicPartition, Uuid};
+use minikafka_log_manager::{
+    LogEvent, LogManager, LogManagerConfig, NewReplica, ReplicaUpdate, Runtime, TopicSettings, UpdateQueue,
+};
+use minikafka_model::{BrokerId, DirectoryId, LeaderEpoch, Now, TopicPartition, Uuid};
 use minikafka_replication::{Effect, IsrProposal, Replica, StragglerTally};
-use minikafka_storage::{DirectoryError, Log, LogDirectory, MetaProperties, SimDisk, SyncUpto};
+use minikafka_storage::{
+    DirectoryError, EpochCheckpoint, Log, LogDirectory, MetaProperties, SimDisk, SyncUpto,
+};
 
+use super::stalls::Stalls;
 use crate::context::{Context, Timer, Timers};
 use crate::setup::{Bug, DATA_DIR, cluster_id, ms, node_config};
 
@@ -21,6 +26,7 @@ pub(crate) struct Hosted {
     pub(crate) at: TopicPartition,
     pub(crate) replica: RefCell<Replica>,
     pub(crate) settings: RefCell<Arc<TopicSettings>>,
+    pub(crate) updates: UpdateQueue,
 }
 
 pub(crate) type Handle = Rc<Hosted>;
@@ -38,6 +44,7 @@ pub(crate) struct SimRuntime {
     pub(crate) replicas: RefCell<BTreeMap<TopicPartition, Handle>>,
     pub(super) deferred: RefCell<VecDeque<Deferred>>,
     pub(super) timers: Timers,
+    pub(crate) stalls: Stalls,
     stragglers: RefCell<StragglerTally>,
 }
 
@@ -98,6 +105,7 @@ impl SimRuntime {
             replicas: RefCell::default(),
             deferred: RefCell::default(),
             timers: Timers::default(),
+            stalls: Stalls::default(),
             // A simulated broker leads only a few partitions.
             stragglers: StragglerTally::with_threshold(2).into(),
         })
@@ -121,12 +129,21 @@ impl SimRuntime {
         }
     }
 
+    pub(super) fn write_epochs(&self, handle: &Handle, epoch: LeaderEpoch, checkpoint: &EpochCheckpoint) {
+        let (_, effects) = self.logs.write_epochs(self, handle, epoch, checkpoint);
+        effects.into_iter().for_each(|effect| self.perform_one(handle, effect));
+    }
+
     pub(super) fn perform_one(&self, handle: &Handle, effect: Effect) {
         self.share_straggler(handle.at, &effect);
         match effect {
             Effect::WriteEpochs { leader_epoch, checkpoint } => {
-                let (_, effects) = self.logs.write_epochs(self, handle, leader_epoch, &checkpoint);
-                effects.into_iter().for_each(|effect| self.perform_one(handle, effect));
+                // Scripted schedules have no slow checkpoints.
+                if self.cx.workload.writes_continuously && self.cx.chance(25) {
+                    self.stalls.delay_checkpoint(&self.cx, (Rc::clone(handle), leader_epoch, checkpoint));
+                } else {
+                    self.write_epochs(handle, leader_epoch, &checkpoint);
+                }
             }
             Effect::SyncDue(SyncUpto::End) => {
                 self.timers.set(
@@ -160,7 +177,12 @@ impl Runtime for SimRuntime {
     fn add(&self, replicas: Vec<NewReplica>) -> Vec<Handle> {
         let add = |NewReplica { replica, settings, .. }| {
             let (instance, at) = (self.cx.next_id(), replica.partition());
-            let handle = Rc::new(Hosted { instance, at, replica: replica.into(), settings: settings.into() });
+            let mut updates = UpdateQueue::default();
+            if let Some(Bug::LogManager(bug)) = self.cx.bug {
+                updates.seed_bug(bug);
+            }
+            let handle =
+                Rc::new(Hosted { instance, at, replica: replica.into(), settings: settings.into(), updates });
             #[cfg(feature = "seeded-bugs")]
             if let Some(Bug::Transaction(bug)) = self.cx.bug {
                 handle.replica.borrow_mut().seed_transaction_bug(bug);
@@ -193,6 +215,35 @@ impl Runtime for SimRuntime {
             self.logs.prepare_next_segment(self, handle.at);
         }
         (result, effects)
+    }
+
+    fn updates<'a>(&self, handle: &'a Handle) -> &'a UpdateQueue {
+        &handle.updates
+    }
+
+    fn try_apply(&self, handle: &Handle, update: ReplicaUpdate) -> Result<Vec<Effect>, ReplicaUpdate> {
+        let ((), effects) = self.lock(handle, |replica, out| update.apply(self.now(), replica, out));
+        Ok(effects)
+    }
+
+    fn apply_queued(&self, handle: &Handle) {
+        self.stalls.start_task(&self.cx, handle);
+    }
+
+    /// Its waiting writes fail only when the stall ends.
+    fn suspend_removed(&self, _: &Handle) {}
+
+    fn waits_for_disk(&self, handle: &Handle) -> bool {
+        self.stalls.contains(handle.at)
+    }
+
+    fn can_lock(&self, handle: &Handle) -> bool {
+        handle.updates.is_idle()
+    }
+
+    /// On a real broker, an update can be queued between this check and the caller's turn at the lock.
+    fn wait_until_available(&self, handle: &Handle) -> bool {
+        handle.updates.is_idle() || self.cx.chance(30)
     }
 
     fn perform(&self, effects: Vec<(Handle, Vec<Effect>)>) {

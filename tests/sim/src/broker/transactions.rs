@@ -12,7 +12,7 @@ use minikafka_model::batch::{Batch, BatchBuilder, CompressionType};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ErrorCode, Mono, Offset, ProducerId, Ticket, TopicPartition};
 use minikafka_replication::{
-    Acks, Effect, Produce, Produced, Replica, StreamId, TransactionRefusal, VerificationGuard, WriteMarker,
+    Acks, ClientWrite, Produce, Produced, StreamId, TransactionRefusal, VerificationGuard, WriteMarker,
 };
 use minikafka_transaction::{
     AddMode, Body, EndCause, MarkerWrite, Producer, Request, Response, TransactionConfig, TransactionEvent,
@@ -22,6 +22,7 @@ use minikafka_wire::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRe
 
 use super::Broker;
 use super::coordinator::SimLog;
+use super::produce::HELD_WRITE_RETRY;
 use super::requests::{Parked, refusal_code};
 use super::runtime::Handle;
 use crate::admin::{ARCHIVE, partition};
@@ -171,14 +172,17 @@ impl Broker {
         let bytes = builder.finish(CompressionType::None, Some(write.stamp)).expect("nothing is compressed");
         let batch =
             Batch::from_client(bytes).and_then(|it| it.check(&handle.settings.borrow().rules, now.wall));
-        self.append_and_wait(caller, &handle, |replica, ticket, deadline, out| {
-            replica.produce_verified(
-                now,
-                Produce { batch, acks: Acks::All, ticket, deadline },
-                Some(guard),
-                out,
-            )
-        })
+        let (ticket, deadline) = self.ticket_and_deadline();
+        let produce = Produce { batch, acks: Acks::All, ticket, deadline };
+        let mut writes = vec![ClientWrite { produce, guard: Some(guard), is_early: false }];
+        let Some(produced) = self.rt.update(&handle, |it, out| it.produce(now, &mut writes, out)).pop()
+        else {
+            let call = StreamId(self.cx.next_id());
+            self.transactions.verifying.insert(call, (caller, write.clone(), guard));
+            self.cx.after(HELD_WRITE_RETRY, Timer::Verified(call));
+            return Ok(());
+        };
+        self.respond_or_wait(caller, ticket, produced)
     }
 
     fn write_marker(&mut self, caller: Caller, write: &MarkerWrite) -> Handled {
@@ -191,9 +195,10 @@ impl Broker {
             handle.replica.borrow().check_marker(&marker, v2).map_err(|it| it.code())?;
             return self.append_to_groups(caller, handle, group::Request::marker(marker, v2));
         }
-        self.append_and_wait(caller, &handle, |replica, ticket, deadline, out| {
-            replica.write_marker(now, WriteMarker { marker, v2, acks: Acks::All, ticket, deadline }, out)
-        })
+        let (ticket, deadline) = self.ticket_and_deadline();
+        let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline };
+        let produced = self.rt.update(&handle, |replica, out| replica.write_marker(now, write, out));
+        self.respond_or_wait(caller, ticket, produced)
     }
 
     fn append_to_groups(&mut self, caller: Caller, handle: Handle, request: group::Request) -> Handled {
@@ -203,14 +208,17 @@ impl Broker {
         Ok(())
     }
 
-    fn append_and_wait(
+    fn ticket_and_deadline(&self) -> (Ticket, Mono) {
+        (Ticket(self.cx.next_id()), self.cx.now().after(ms(500)))
+    }
+
+    fn respond_or_wait(
         &mut self,
         (caller, call): Caller,
-        handle: &Handle,
-        append: impl FnOnce(&mut Replica, Ticket, Mono, &mut Vec<Effect>) -> Result<Produced, TransactionRefusal>,
+        ticket: Ticket,
+        produced: Result<Produced, TransactionRefusal>,
     ) -> Handled {
-        let (ticket, deadline) = (Ticket(self.cx.next_id()), self.cx.now().after(ms(500)));
-        match self.rt.update(handle, |it, out| append(it, ticket, deadline, out)).map_err(|it| it.code())? {
+        match produced.map_err(|it| it.code())? {
             Produced::Done(_) => self.respond((caller, call), ErrorCode::None),
             Produced::Waiting(_) => drop(self.parked.insert(ticket, Parked::Transactional { caller, call })),
             Produced::Refused(refusal) => return Err(refusal_code(refusal)),

@@ -204,11 +204,16 @@ impl Durability {
     }
 
     /// Every one of `members` has all committed records, except a broker that is known to have lost data.
-    pub(super) fn check_members(&self, members: &[BrokerId], impaired: Option<BrokerId>) -> Checked {
+    pub(super) fn check_members(
+        &self,
+        set: &str,
+        members: &[BrokerId],
+        impaired: Option<BrokerId>,
+    ) -> Checked {
         for member in members.iter().filter(|id| Some(**id) != impaired) {
             ensure!(
                 self.holds(*member, self.end()),
-                "ISR member {member} lacks committed records below {}",
+                "{set} member {member} lacks committed records below {}",
                 self.end()
             );
         }

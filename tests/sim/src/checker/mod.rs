@@ -6,8 +6,8 @@
 //! - Fencing: an epoch has one leader, whose epoch history contains it. Fetches are served, counted and
 //!   applied only in their own epoch. A follower is proposed for the ISR only for what its registered
 //!   incarnation fetched. A leadership spans only epochs that its broker led.
-//! - Durability: committed records never change and are on two replicas, every ISR member and every new
-//!   leader. High watermarks do not fall. Only committed records are acknowledged or read. An idempotent
+//! - Durability: committed records never change. They are on every member of the ISR and the ELR, on every
+//!   new leader and, unless the minimum ISR is 1, on two replicas. High watermarks do not fall. Only committed records are acknowledged or read. An idempotent
 //!   producer gets no duplicate and no sequence error from the current leader, unless retention has deleted
 //!   all its records.
 //! - Positions: a new leader that is not damaged reports no lower latest offset than its predecessors. A
@@ -95,6 +95,8 @@ pub(crate) struct Checker {
     pub(crate) impaired: Option<BrokerId>,
     /// The broker that was wiped last.
     pub(crate) wiped: Option<BrokerId>,
+    /// Set from the lowering of a minimum ISR to 1 until the cluster has recovered with a higher one.
+    pub(crate) allows_single_copies: bool,
     beyond_budget: bool,
     /// Set while several brokers may have lost data.
     suspension: Option<Suspension>,
@@ -136,6 +138,7 @@ impl Checker {
             partitions: BTreeMap::new(),
             impaired: None,
             wiped: None,
+            allows_single_copies: false,
             beyond_budget: false,
             suspension: None,
             groups: GroupChecker::default(),
@@ -326,7 +329,7 @@ impl Checker {
         if self.suspension.is_some() {
             return Ok(());
         }
-        self.partition(at).check(|it| it.check_members(&after.isr, impaired))
+        self.partition(at).check(|it| it.check_members("ISR", &after.isr, impaired))
     }
 
     pub(crate) fn inspect_broker(&mut self, broker: &Broker) -> Checked {
@@ -343,8 +346,11 @@ impl Checker {
                     && self.suspension.is_none()
                     && let Some(state) = self.quorum.image.partition(*at)
                 {
-                    it.check_members(&state.isr, self.impaired)?;
-                    it.check_copies(self.impaired)?;
+                    it.check_members("ISR", &state.isr, self.impaired)?;
+                    it.check_members("ELR", &state.elr, self.impaired)?;
+                    if !self.allows_single_copies {
+                        it.check_copies(self.impaired)?;
+                    }
                 }
                 Ok(())
             })?;
@@ -362,7 +368,7 @@ impl Checker {
                 it.adopt_commits(broker.id, &hosted.replica.borrow())?;
                 match self.quorum.image.partition(*at) {
                     Some(state) if it.end() > end && self.suspension.is_none() => {
-                        it.check_members(&state.isr, self.impaired)
+                        it.check_members("ISR", &state.isr, self.impaired)
                     }
                     _ => Ok(()),
                 }
@@ -395,8 +401,9 @@ impl Checker {
             }
             Observation::BeyondLogEnd(_, position) => {
                 // As in Kafka, a replica that has missed its removal from the ISR may be wrong.
-                if self.suspension.is_some() || broker.image.partition(at) != self.quorum.image.partition(at)
-                {
+                let is_stale = broker.has_unapplied_metadata()
+                    || broker.image.partition(at) != self.quorum.image.partition(at);
+                if self.suspension.is_some() || is_stale {
                     return Ok(());
                 }
                 self.partition(at).check(|it| {

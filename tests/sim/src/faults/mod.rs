@@ -24,6 +24,7 @@ mod operator;
 mod scenarios;
 mod second_cluster;
 mod slowness;
+mod stale_replicas;
 mod transactions;
 mod transient;
 mod two_pass_copy;
@@ -62,6 +63,8 @@ pub(crate) enum Action {
     Reconnect(Vec<(Node, Node)>),
     RestoreNetwork,
     WakeReplaced,
+    /// Ends the stalls of a broker, and the hold on its metadata.
+    CatchUp(BrokerId),
 }
 
 pub(crate) struct Injector {
@@ -77,6 +80,8 @@ pub(crate) struct Injector {
     is_careless: bool,
     /// When a node was last down, or the budget last applied.
     disturbed_at: Mono,
+    /// Until then a topic may keep a minimum ISR of 1.
+    low_min_isr_until: Mono,
 }
 
 impl Injector {
@@ -90,6 +95,7 @@ impl Injector {
             has_impaired_controller: false,
             is_careless: false,
             disturbed_at: cx.now(),
+            low_min_isr_until: cx.now(),
         }
     }
 
@@ -151,6 +157,10 @@ impl Injector {
                 Fault::BrokerDamage | Fault::BrokerPowerLoss | Fault::KillDuringIo | Fault::Reassignment => {
                     (35, 3)
                 }
+                Fault::StaleReplicas => (50, 4),
+                Fault::MinIsrChange => (30, 2),
+                // Without ELR, a leader that is alone in its ISR has no clean successor.
+                Fault::MinIsrLoweredBehindLeader if self.cx.setup.elr => (50, 6),
                 Fault::LossyNetwork | Fault::FullDisk | Fault::NoDescriptors | Fault::ConfigChange => (35, 2),
                 Fault::ControllerDamage | Fault::ControllerPowerLoss | Fault::TopicDeletion => (30, 2),
                 Fault::BrokerRestored
@@ -236,6 +246,10 @@ impl Injector {
             Fault::VoterChange => self.change_voters(),
             Fault::VoterChangeDuringElection => self.change_voters_during_election(),
             Fault::ConfigChange => self.change_config(),
+            Fault::StaleReplicas => self.make_replicas_stale(),
+            Fault::MinIsrChange => self.change_min_isr(),
+            Fault::MinIsrLoweredBehindLeader => self.lower_min_isr_behind_leader(),
+            Fault::MinIsrRaisedBehindLeader => self.raise_min_isr_behind_leader(),
             Fault::TopicDeletion => self.cluster.submit(admin::delete_topic(EVENTS)),
             Fault::Reassignment => self.reassign(),
             Fault::BrokerPowerLoss | Fault::BrokerDamage | Fault::BrokerWipe | Fault::BrokerReplaced => {
@@ -371,6 +385,7 @@ impl Injector {
             // Any earlier, it would renew its session and keep the successor out.
             Action::WakeReplaced if cluster.awaits_successor() => self.after(POLL_INTERVAL, action),
             Action::WakeReplaced => cluster.wake_replaced()?,
+            Action::CatchUp(id) => self.catch_up(id)?,
             Action::RestoreNetwork => {
                 (cluster.network.loss_percent, cluster.network.max_extra_delay_micros) = (0, 0);
             }
@@ -389,6 +404,7 @@ impl Injector {
             let is_running = self.cluster.is_running(node);
             self.perform(if is_running { Action::Resume(node) } else { Action::Start(node) })?;
         }
+        self.cluster.broker_ids.clone().into_iter().try_for_each(|id| self.catch_up(id))?;
         self.perform(Action::WakeReplaced)
     }
 
@@ -410,7 +426,9 @@ impl Injector {
         if self.cx.workload.changes_voters && !self.cluster.image().voter_changes_enabled() {
             self.cluster.submit(admin::enable_voter_changes())?;
         }
+        self.restore_min_isr()?;
         if self.has_recovered().is_ok() {
+            self.cluster.checker.allows_single_copies = false;
             self.cluster.checker.impaired = None;
             self.unreliable.clear();
             self.has_impaired_controller = false;
@@ -430,6 +448,7 @@ impl Injector {
                 broker.id
             );
         }
+        ensure!(self.topics_with_lowered_min_isr().is_empty(), "a minimum ISR is still lowered");
         self.cluster.is_healthy()
     }
 

@@ -19,7 +19,7 @@ use crate::admin::{self, ARCHIVE};
 use crate::broker::Broker;
 use crate::checker::topic_number;
 use crate::client::Client;
-use crate::cluster::{Cluster, FIRST_CONTROLLER, PROBER, Process};
+use crate::cluster::{Cluster, FIRST_CONTROLLER, PROBER};
 use crate::context::{Checked, ClientEvent, Context, Input, Timer};
 use crate::coverage::Event;
 use crate::faults::{Action, Injector, Slowness};
@@ -242,9 +242,18 @@ impl Run {
         self.broker(broker)?.hold_metadata();
         steps(self)?;
         self.begin(format_args!("apply the metadata on {broker}"));
-        self.broker(broker)?.release_metadata();
-        // The broker performs the effects in its next step.
-        self.injector.cluster.step(node(broker), Input::Timer(Timer::Tick))
+        self.injector.perform(Action::CatchUp(BrokerId(broker)))
+    }
+
+    /// Takes some steps while a broker's replica is stalled, so that the metadata waits in its queue.
+    #[track_caller]
+    pub fn while_stalled(&mut self, broker: i32, steps: impl FnOnce(&mut Run) -> StepResult) -> StepResult {
+        let at = self.state().partition();
+        self.broker(broker)?.rt.stalls.begin(at);
+        steps(self)?;
+        self.begin(format_args!("end the stall on {broker}"));
+        self.injector.perform(Action::CatchUp(BrokerId(broker)))?;
+        self.wait_for(|it| it.cluster.broker(BrokerId(broker)).is_none_or(|it| !it.has_unapplied_metadata()))
     }
 
     /// Drops every later message in this direction. Those under way still arrive.
@@ -337,6 +346,9 @@ impl Run {
     #[track_caller]
     pub fn set_config(&mut self, key: &str, value: i64) -> StepResult {
         self.begin(format_args!("set {key}={value}"));
+        if (key, value) == ("min.insync.replicas", 1) {
+            self.injector.cluster.checker.allows_single_copies = true;
+        }
         self.submit(admin::set_config(ARCHIVE, key, value))?;
         let topic = self.state().partition().topic;
         self.wait_for(|it| topic_number(it.cluster.image(), topic, key) == Some(value))
@@ -427,10 +439,7 @@ impl Run {
     }
 
     fn broker(&mut self, id: i32) -> Checked<&mut Broker> {
-        match &mut self.injector.cluster.machine(node(id)).process {
-            Some(Process::Broker(broker)) => Ok(broker),
-            _ => Err(format!("broker {id} is not running")),
-        }
+        self.injector.cluster.broker_mut(BrokerId(id)).ok_or_else(|| format!("broker {id} is not running"))
     }
 
     fn submit(&mut self, command: Command) -> Checked {

@@ -9,6 +9,7 @@ mod schedules;
 mod seeded_bugs;
 mod seeds;
 mod slow_quorum;
+mod stale_replicas;
 mod stalls;
 mod stories;
 mod stragglers;

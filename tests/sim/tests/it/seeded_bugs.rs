@@ -3,7 +3,9 @@
 use minikafka_sim::schedule::Schedule;
 use minikafka_sim::{Bug, Fault, Runs, Setup, World};
 
-use crate::{former_directories, ordinary_procedures, restores, schedules, stalls, wrong_directories};
+use crate::{
+    former_directories, ordinary_procedures, restores, schedules, stale_replicas, stalls, wrong_directories,
+};
 
 const MAX_SEEDS: u64 = 1000;
 
@@ -48,6 +50,11 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             Bug::Replication(Replication::PlannedStopIgnored),
             crate::stragglers::planned_stop(2),
             "keeps its minimum",
+        ),
+        (
+            Bug::LogManager(LogManager::DeletionBeforeQueuedUpdate),
+            stale_replicas::retention_raised_during_a_stall(),
+            "the records stay",
         ),
         (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
         (
@@ -217,6 +224,33 @@ fn each_restore_bug_fails_its_schedule() {
     assert_schedules_fail(restore_bugs());
 }
 
+/// The bugs that let a leader combine two metadata images, each with its schedule.
+fn mixed_image_bugs() -> [(Bug, Schedule); 3] {
+    use minikafka_log_manager::SeededBug::{ConfigAppliedBeforeRole, QueuedRoleMovesBehindConfig};
+    use minikafka_replication::SeededBug::SmallIsrBeforeItsMinimum;
+
+    [
+        (Bug::LogManager(ConfigAppliedBeforeRole), stale_replicas::role_and_minimum_at_once()),
+        (Bug::LogManager(QueuedRoleMovesBehindConfig), stale_replicas::role_and_minimum_queued()),
+        (Bug::Replication(SmallIsrBeforeItsMinimum), stale_replicas::isr_before_its_minimum()),
+    ]
+}
+
+#[test]
+fn a_leader_that_mixes_two_images_fails_its_schedule_and_one_of_500_seeds() {
+    const LOSS: &str = "lacks committed records|is visible where";
+    for (bug, schedule) in mixed_image_bugs() {
+        assert_schedules_fail(vec![(bug, schedule, LOSS)]);
+
+        let run = |seed| World::new(&Setup::of_seed(seed)).with_bug(bug).simulate().0;
+        let found = (1..=500).find_map(|seed| Some((seed, run(seed).broken?)));
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{bug:?} was not caught"));
+        println!("{bug:?}: seed {seed} {violation}");
+        assert!(LOSS.split('|').any(|text| violation.contains(text)), "{bug:?}: {violation}");
+        assert_eq!(World::run(&Setup::of_seed(seed)).broken, None, "seed {seed} fails without the bug too");
+    }
+}
+
 /// The bugs that lose no record, each with what clients must notice.
 fn stalling_bugs() -> [(Bug, &'static str); 3] {
     use minikafka_replication::SeededBug::{
@@ -254,6 +288,7 @@ fn share_bugs() -> [Bug; 2] {
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut listed = share_bugs().to_vec();
     listed.extend(rare_bugs().into_iter().chain(restore_bugs()).map(|(bug, ..)| bug));
+    listed.extend(mixed_image_bugs().map(|(bug, _)| bug));
     listed.extend(stalling_bugs().into_iter().chain(transaction_bugs()).map(|(bug, _)| bug));
 
     let mut missed = Vec::new();

@@ -70,7 +70,7 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
             continue;
         }
 
-        let results = handler.replicas.write_all(&hosted, writes);
+        let results = handler.replicas.write(&hosted, writes);
         for (position, result) in positions.iter().zip(results) {
             requests[position.request].slots[position.slot].state = result.into();
         }
@@ -262,7 +262,7 @@ impl Appends {
                 self.budget.check(std::mem::take(records), &rules, now)
             };
             match validated {
-                Ok(batch) => ValidatedWrite::new(batch, acks, self.timeout, is_early),
+                Ok(batch) => ValidatedWrite::new(batch, acks, self.timeout, slot.guard, is_early),
                 Err(over_budget) => {
                     return Ok(State::Failed(ErrorCode::MessageTooLarge, Some(over_budget.to_string())));
                 }
@@ -280,7 +280,7 @@ impl Appends {
 
         // Release the permit before the disk write, or the writes to one slow file could take all permits.
         drop(permit);
-        Ok(handler.replicas.write_verified(&hosted, write, slot.guard).into())
+        Ok(handler.replicas.write(&hosted, [write]).pop().expect("each write has a result").into())
     }
 
     /// Validates a slot's batch and takes it. Returns `None` if that is too expensive for a network thread.
@@ -288,7 +288,7 @@ impl Appends {
         let State::Payload(records) = &mut self.slots[slot].state else { return None };
         let acks = self.acks?;
         let batch = self.budget.check_inline(records, rules, now)?;
-        Some(ValidatedWrite::new(batch, acks, self.timeout, !self.turn.has_come()))
+        Some(ValidatedWrite::new(batch, acks, self.timeout, self.slots[slot].guard, !self.turn.has_come()))
     }
 
     /// Builds the reply once every batch is appended or has failed. It waits for any unacknowledged batch.

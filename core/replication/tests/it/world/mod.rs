@@ -17,8 +17,8 @@ use minikafka_model::{
 };
 use minikafka_replication::{
     BrokerMetadata, Brokers, Effect, FetchResponse, FetchState, Fetched, FollowerFetch, FollowerFetchResult,
-    IsrProposal, IsrResponse, Next, PartitionMetadata, ReadLimit, Recovery, Replica, ReplicaConfig, RoleName,
-    StreamId,
+    IsrProposal, IsrResponse, Next, PartitionMetadata, ReadLimit, Recovery, Replica, ReplicaConfig,
+    ReplicaMetadata, RoleName, StreamId,
 };
 use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk, SyncPlan};
 
@@ -30,6 +30,8 @@ pub(crate) struct World {
     config: ReplicaConfig,
     brokers: Brokers,
     replicas: BTreeMap<BrokerId, Replica>,
+    /// The partition's state in the last image that each replica has received.
+    partitions: BTreeMap<BrokerId, PartitionMetadata>,
     /// The fetch state of each follower.
     fetches: BTreeMap<BrokerId, FetchState>,
     /// Responses in flight to each follower.
@@ -60,6 +62,7 @@ impl World {
             config: ReplicaConfig { lag_time_max: Duration::from_secs(10), ..config.clone() },
             brokers: ids.iter().map(metadata).collect(),
             replicas: BTreeMap::new(),
+            partitions: BTreeMap::new(),
             fetches: BTreeMap::new(),
             responses: BTreeMap::new(),
             sent_offsets: BTreeMap::new(),
@@ -321,13 +324,25 @@ impl World {
 
     fn metadata(&mut self, metadata: &PartitionMetadata, to: &[BrokerId]) {
         for id in to {
-            let now = self.at();
-            let brokers = self.brokers.clone();
-            let mut out = Vec::new();
-            self.replica(*id).metadata(now, metadata, &brokers, &mut out);
+            let is_stale =
+                self.partitions.get(id).is_some_and(|it| it.partition_epoch > metadata.partition_epoch);
+            if !is_stale {
+                self.partitions.insert(*id, metadata.clone());
+            }
             self.sent_offsets.remove(id);
-            self.perform(*id, out);
+            self.send_image(*id, metadata.clone());
         }
+    }
+
+    /// Gives a replica this state of the partition, with the current settings and registrations.
+    fn send_image(&mut self, id: BrokerId, partition: PartitionMetadata) {
+        let now = self.at();
+        let brokers = Arc::new(self.brokers.clone());
+        let config = self.config.clone();
+        let log_config = self.replica(id).log().map(|log| log.config().clone()).unwrap_or_default();
+        let mut out = Vec::new();
+        self.replica(id).metadata(now, ReplicaMetadata { partition, brokers, config, log_config }, &mut out);
+        self.perform(id, out);
     }
 
     fn respond_to_proposal(&mut self, response: impl FnOnce(&IsrProposal) -> IsrResponse) {
@@ -349,14 +364,10 @@ impl World {
         ticket
     }
 
-    fn brokers_changed(&mut self) {
-        let ids: Vec<BrokerId> = self.replicas.keys().copied().collect();
-        for id in ids {
-            let now = self.now;
-            let brokers = self.brokers.clone();
-            let mut out = Vec::new();
-            self.replica(id).brokers_changed(now, &brokers, &mut out);
-            self.perform(id, out);
+    /// Sends an image in which only the settings or the registrations are new.
+    fn resend_metadata(&mut self) {
+        for (id, partition) in self.partitions.clone() {
+            self.send_image(id, partition);
         }
     }
 

@@ -9,7 +9,7 @@ use minikafka_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMs,
 };
 use minikafka_replication::{
-    Acks, CommonStraggler, ConsumerFetch, ConsumerFetchResult, EpochEndResult, IsrResponse,
+    Acks, ClientWrite, CommonStraggler, ConsumerFetch, ConsumerFetchResult, EpochEndResult, IsrResponse,
     ListOffsetsResult, OffsetSpec, Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, Severity,
     StreamId,
 };
@@ -141,7 +141,7 @@ impl World {
             "eligible" => {
                 let eligible = line.word(2) == "yes";
                 self.brokers.get_mut(&line.broker(1)).expect("known").eligible = eligible;
-                self.brokers_changed();
+                self.resend_metadata();
             }
             "restart" => self.restart(line),
             "select" => {
@@ -256,14 +256,7 @@ impl World {
 
     fn reconfigure(&mut self, change: impl FnOnce(&mut ReplicaConfig)) {
         change(&mut self.config);
-        let ids: Vec<BrokerId> = self.replicas.keys().copied().collect();
-        for id in ids {
-            let now = self.now;
-            let config = self.config.clone();
-            let mut out = Vec::new();
-            self.replica(id).reconfigure(now, config, &mut out);
-            self.perform(id, out);
-        }
+        self.resend_metadata();
     }
 
     /// `lead 1 epoch=1 pe=1 isr=1,2,3 [to=1,2]`; `lead none ...`.
@@ -296,7 +289,13 @@ impl World {
         let deadline = now.mono.after(Duration::from_millis(line.number("wait").unwrap_or(30_000)));
         let batch = Ok(batch(line.word(2), from, now.wall.0));
         let mut out = Vec::new();
-        let produced = self.replica(id).produce(now, Produce { batch, acks, ticket, deadline }, &mut out);
+        let produce = Produce { batch, acks, ticket, deadline };
+        let mut writes = vec![ClientWrite { produce, guard: None, is_early: false }];
+        let Some(produced) = self.replica(id).produce(now, &mut writes, &mut out).pop() else {
+            self.tickets.remove(&ticket);
+            return self.print("held");
+        };
+        let produced = produced.expect("no transaction is involved");
         if !matches!(produced, Produced::Waiting(_)) {
             self.tickets.remove(&ticket);
         }
@@ -325,6 +324,7 @@ impl World {
                 isr: proposal.isr.keys().copied().collect(),
                 leader_epoch: proposal.leader_epoch,
                 partition_epoch: minikafka_model::PartitionEpoch(pe),
+                is_below_min_isr: false,
             }
         };
         match line.word(1) {
@@ -364,7 +364,7 @@ impl World {
     fn restart(&mut self, line: &Line<'_>) {
         let id = line.broker(1);
         self.brokers.get_mut(&id).expect("known").epoch = BrokerEpoch(line.number("epoch").expect("epoch=N"));
-        self.brokers_changed();
+        self.resend_metadata();
         let mut out = Vec::new();
         let replica = self.replicas.remove(&id).expect("known");
         let high_watermark = replica.bounds().map(|bounds| bounds.high_watermark);
@@ -373,6 +373,7 @@ impl World {
         let log = if wiped { None } else { log };
         let high_watermark = if wiped { None } else { high_watermark };
         let log = log.unwrap_or_else(|| self.new_log(id));
+        self.partitions.remove(&id);
         self.fetches.remove(&id);
         self.responses.remove(&id);
         let replica = minikafka_replication::Replica::new(

@@ -1,4 +1,4 @@
-//! Appending batches together must have the outcome of appending them one by one.
+//! Which writes are held, and that appending batches together has the outcome of appending them one by one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,6 +15,13 @@ const SEGMENT_BYTES: u32 = 1000;
 
 /// The leader of two replicas, of which two must be in sync. The follower never fetches.
 fn leader(isr: &[i32]) -> (Replica, SimDisk) {
+    let (mut replica, disk) = elected(isr);
+    replica.epochs_written(NOW, LeaderEpoch(0), &mut Vec::new());
+    (replica, disk)
+}
+
+/// The same leader, before its epoch is on disk.
+fn elected(isr: &[i32]) -> (Replica, SimDisk) {
     let sim = SimDisk::new();
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     let opening = Opening {
@@ -24,12 +31,12 @@ fn leader(isr: &[i32]) -> (Replica, SimDisk) {
         high_watermark: None,
         now: NOW.wall,
     };
-    let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-    let (log, _) = Log::open(&disk, Path::new("/t-0"), config, opening).unwrap();
+    let log_config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
+    let (log, _) = Log::open(&disk, Path::new("/t-0"), log_config.clone(), opening).unwrap();
     let at = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
     let config = ReplicaConfig { min_insync_replicas: 2, ..ReplicaConfig::default() };
-    let mut replica = Replica::new(at, BrokerId(1), log, None, config);
-    let metadata = PartitionMetadata {
+    let mut replica = Replica::new(at, BrokerId(1), log, None, config.clone());
+    let partition = PartitionMetadata {
         adding: Default::default(),
         needed_by_reassignment: Default::default(),
         replicas: vec![BrokerId(1), BrokerId(2)],
@@ -39,8 +46,11 @@ fn leader(isr: &[i32]) -> (Replica, SimDisk) {
         partition_epoch: PartitionEpoch(0),
         recovery: Recovery::Recovered,
     };
-    replica.metadata(NOW, &metadata, &Brokers::new(), &mut Vec::new());
-    replica.epochs_written(NOW, LeaderEpoch(0), &mut Vec::new());
+    replica.metadata(
+        NOW,
+        ReplicaMetadata { partition, brokers: Arc::default(), config, log_config },
+        &mut Vec::new(),
+    );
     (replica, sim)
 }
 
@@ -55,7 +65,7 @@ enum Write {
 }
 
 impl Write {
-    fn produce(self, ticket: usize) -> Produce {
+    fn in_turn(self, ticket: usize) -> ClientWrite {
         let stamp = |id, epoch, sequence| ProducerStamp {
             id: ProducerId(id),
             epoch: ProducerEpoch(epoch),
@@ -76,12 +86,17 @@ impl Write {
         let batch =
             Batch::from_client(bytes.into()).and_then(|it| it.check(&CheckRules::default(), NOW.wall));
         let acks = if let Write::Plain(acks) = self { acks } else { Acks::All };
-        Produce { batch, acks, ticket: Ticket(ticket as u64), deadline: Mono(1) }
+        let produce = Produce { batch, acks, ticket: Ticket(ticket as u64), deadline: Mono(1) };
+        ClientWrite { produce, guard: None, is_early: false }
     }
 }
 
-fn produces(writes: &[Write]) -> Vec<Produce> {
-    writes.iter().enumerate().map(|(ticket, write)| write.produce(ticket)).collect()
+fn in_turn(writes: &[Write]) -> Vec<ClientWrite> {
+    writes.iter().enumerate().map(|(ticket, write)| write.in_turn(ticket)).collect()
+}
+
+fn early(writes: &[Write]) -> Vec<ClientWrite> {
+    in_turn(writes).into_iter().map(|write| ClientWrite { is_early: true, ..write }).collect()
 }
 
 /// `prepare` runs on both leaders first.
@@ -91,9 +106,9 @@ fn assert_same_outcome(isr: &[i32], writes: &[Write], prepare: impl Fn(&mut Repl
         let out = &mut Vec::new();
         prepare(&mut replica, &disk);
         let results = if together {
-            replica.produce_all(NOW, produces(writes), out)
+            replica.produce(NOW, &mut in_turn(writes), out)
         } else {
-            produces(writes).into_iter().map(|it| replica.produce_verified(NOW, it, None, out)).collect()
+            in_turn(writes).into_iter().flat_map(|it| replica.produce(NOW, &mut vec![it], out)).collect()
         };
         let segments =
             disk.files().into_iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "log"));
@@ -104,8 +119,9 @@ fn assert_same_outcome(isr: &[i32], writes: &[Write], prepare: impl Fn(&mut Repl
 }
 
 fn append(replica: &mut Replica, write: Write, guard: Option<VerificationGuard>) {
-    let produced = replica.produce_verified(NOW, write.produce(9), guard, &mut Vec::new());
-    assert!(produced.is_ok(), "{produced:?}");
+    let produced =
+        replica.produce(NOW, &mut vec![ClientWrite { guard, ..write.in_turn(9) }], &mut Vec::new());
+    assert!(matches!(produced[..], [Ok(_)]), "{produced:?}");
 }
 
 #[test]
@@ -146,10 +162,43 @@ fn a_write_that_would_be_refused_is_left_with_those_behind_it() {
         if let Idempotent(..) = refused {
             append(&mut replica, Idempotent(7, 0, 0), None);
         }
-        let mut writes = produces(&[Plain(Acks::Leader), refused, Plain(Acks::Leader)]);
-        let results = replica.produce_early(NOW, &mut writes, &mut Vec::new());
+        let mut writes = early(&[Plain(Acks::Leader), refused, Plain(Acks::Leader)]);
+        let results = replica.produce(NOW, &mut writes, &mut Vec::new());
         assert!(matches!(results[..], [Ok(Produced::Done(_))]), "{refused:?}: {results:?}");
         assert_eq!(writes.len(), 2);
+
+        writes[0].is_early = false;
+        let results = replica.produce(NOW, &mut writes, &mut Vec::new());
+        let is_refused_in_turn =
+            matches!(results[..], [Err(_) | Ok(Produced::Refused(_)), Ok(Produced::Done(_))]);
+        assert!(is_refused_in_turn, "{refused:?}: {results:?}");
+    }
+}
+
+#[test]
+fn a_new_leader_holds_every_write_until_its_epoch_is_on_disk() {
+    for count in [1, 2] {
+        let (mut replica, _) = elected(&[1, 2]);
+        let mut writes = in_turn(&[Write::Plain(Acks::Leader); 2][..count]);
+        assert_eq!(replica.produce(NOW, &mut writes, &mut Vec::new()), []);
+
+        replica.epochs_written(NOW, LeaderEpoch(0), &mut Vec::new());
+        replica.produce(NOW, &mut writes, &mut Vec::new());
+        assert_eq!(replica.bounds().unwrap().log_end, Offset(count as i64));
+    }
+}
+
+#[test]
+fn an_early_write_does_not_time_out_at_its_provisional_deadline() {
+    for count in [1, 2] {
+        let (mut replica, _) = leader(&[1, 2]);
+        replica.produce(NOW, &mut early(&[Write::Plain(Acks::All); 2][..count]), &mut Vec::new());
+
+        let mut out = Vec::new();
+        replica.tick(Mono(1), &mut out);
+        let expired_early =
+            |effect: &Effect| matches!(effect, Effect::Produced { done: ProduceDone::ExpiredEarly(_), .. });
+        assert!(out.len() == count && out.iter().all(expired_early), "{out:?}");
     }
 }
 
@@ -160,8 +209,8 @@ fn a_write_resumes_only_in_its_leadership_and_waits_only_with_enough_replicas() 
         [(&[1, 2][..], 0, Some(deadline)), (&[1, 2], -1, None), (&[1], 0, Some(NOW.mono))]
     {
         let (mut replica, _) = leader(isr);
-        let produced = replica.produce(NOW, Write::Plain(Acks::Leader).produce(0), &mut Vec::new());
-        let Produced::Done(written) = produced else { panic!("{produced:?}") };
+        let produced = replica.produce(NOW, &mut in_turn(&[Write::Plain(Acks::Leader)]), &mut Vec::new());
+        let [Ok(Produced::Done(written))] = produced[..] else { panic!("{produced:?}") };
         let resumed = replica.resume_write(NOW.mono, LeaderEpoch(leader_since), written, Ticket(1), deadline);
         assert_eq!(resumed, wake.map(|_| Produced::Waiting(written)));
         assert_eq!(replica.as_leader().unwrap().0.purgatory.next_deadline(), wake);
@@ -173,7 +222,7 @@ fn pipelined_batches_cost_the_disk_operations_of_one() {
     let operations = |count: i32| {
         let (mut replica, disk) = leader(&[1, 2]);
         let writes: Vec<_> = (0..count).map(|sequence| Write::Idempotent(7, 0, sequence)).collect();
-        replica.produce_all(NOW, produces(&writes), &mut Vec::new());
+        replica.produce(NOW, &mut in_turn(&writes), &mut Vec::new());
         assert_eq!(replica.bounds().unwrap().log_end, Offset(count.into()));
         disk.ops()
     };
@@ -186,16 +235,16 @@ fn a_full_disk_stores_none_of_a_shared_write_and_accepts_the_retry() {
     let out = &mut Vec::new();
     let writes = [0, 1, 2].map(|sequence| Write::Idempotent(7, 0, sequence));
     disk.set_capacity(Some(disk.used() + 300));
-    for result in replica.produce_all(NOW, produces(&writes), out) {
+    for result in replica.produce(NOW, &mut in_turn(&writes), out) {
         assert!(matches!(result, Ok(Produced::Refused(ProduceRefusal::NotWritten { .. }))), "{result:?}");
     }
     assert_eq!(replica.bounds().unwrap().log_end, Offset(0));
     disk.set_capacity(None);
-    let overtaking = replica.produce_all(NOW, produces(&writes[1..]), out);
+    let overtaking = replica.produce(NOW, &mut in_turn(&writes[1..]), out);
     assert!(
         matches!(overtaking[0], Ok(Produced::Refused(ProduceRefusal::Producer { .. }))),
         "{overtaking:?}"
     );
-    replica.produce_all(NOW, produces(&writes), out);
+    replica.produce(NOW, &mut in_turn(&writes), out);
     assert_eq!(replica.bounds().unwrap().log_end, Offset(3));
 }

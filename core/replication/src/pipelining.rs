@@ -4,7 +4,7 @@
 //! moment is the request's *turn*. This broker may append a write *early*, while earlier requests still wait
 //! for replication. Two rules keep the client from seeing a difference:
 //!
-//! - A write that would be refused is not handled early. It waits for its turn, and is checked again then.
+//! - A write that would be refused is not handled early. It is *held* until its turn, and checked again then.
 //! - The timeout of an early write counts from its turn, not from its append.
 //!
 //! Several batches for one partition can also share one disk write, if `produce.rs` would accept each of
@@ -18,10 +18,9 @@ use minikafka_storage::{LogError, ProducerVerdict};
 use crate::effect::Effect;
 use crate::leader::Leader;
 use crate::outcome::{Acks, ProduceRefusal, Produced, TransactionRefusal, Written};
-use crate::produce::Produce;
+use crate::produce::{ClientWrite, Produce};
 use crate::replica::Replica;
 use crate::state::ReplicaState;
-use crate::verification::VerificationGuard;
 
 /// What is needed to respond to a write once its batch is in the log.
 struct PendingResponse {
@@ -29,23 +28,14 @@ struct PendingResponse {
     acks: Acks,
     ticket: Ticket,
     deadline: Mono,
+    is_early: bool,
 }
 
 impl Replica {
-    /// Like [`Replica::produce_verified`] without a guard, for each write in turn.
-    pub fn produce_all(
-        &mut self,
-        now: Now,
-        writes: Vec<Produce>,
-        out: &mut Vec<Effect>,
-    ) -> Vec<Result<Produced, TransactionRefusal>> {
-        let mut rest = writes;
-        let mut results = self.produce_early(now, &mut rest, out);
-        results.reserve(rest.len());
-        for write in rest {
-            results.push(self.produce_verified(now, write, None, out));
-        }
-        results
+    /// Whether a write must come back later. A new leader holds every write until its epoch is on disk, so
+    /// that clients see no error for that moment.
+    pub(crate) fn must_hold(&self, write: &ClientWrite) -> bool {
+        self.awaits_epoch_checkpoint() || (write.is_early && !self.accepts_early(write))
     }
 
     /// Whether a write may be appended while earlier requests of its connection have no response yet. That is
@@ -57,36 +47,14 @@ impl Replica {
     /// 1. Write `a1` waits for a stalled follower. Behind it, `b1` is refused with NOT_ENOUGH_REPLICAS.
     /// 2. The ISR of `b` recovers. The client, which has seen no response, sends `b2`, which is out of order.
     /// 3. `a1` times out. The client raises its epoch because of `b2`, so its retry of `a1` is stored again.
-    pub fn accepts_early(&self, write: &Produce, guard: Option<VerificationGuard>) -> bool {
+    fn accepts_early(&self, ClientWrite { produce: write, guard, .. }: &ClientWrite) -> bool {
         let Some((leader, replica)) = self.as_leader() else { return false };
         let Ok(batch) = &write.batch else { return false };
 
         leader.is_writable(replica, write.acks)
             && batch.header().size <= replica.log.config().segment_bytes as usize
             && !matches!(replica.log.producers().validate(batch.header()), ProducerVerdict::Refuse(_))
-            && self.check_batch(batch.header(), guard).is_ok()
-    }
-
-    /// Appends `writes` up to the first that is not [accepted early](Replica::accepts_early), and leaves the
-    /// rest in `writes`. Returns one result for each write that it took.
-    pub fn produce_early(
-        &mut self,
-        now: Now,
-        writes: &mut Vec<Produce>,
-        out: &mut Vec<Effect>,
-    ) -> Vec<Result<Produced, TransactionRefusal>> {
-        if self.as_leader().is_some_and(|(leader, replica)| leader.can_append_together(replica, now, writes))
-        {
-            return self.produce_together(now, std::mem::take(writes), out);
-        }
-
-        let mut rest = std::mem::take(writes).into_iter().peekable();
-        let mut results = Vec::new();
-        while let Some(write) = rest.next_if(|write| self.accepts_early(write, None)) {
-            results.push(self.produce_verified(now, write, None, out));
-        }
-        writes.extend(rest);
-        results
+            && self.check_batch(batch.header(), *guard).is_ok()
     }
 
     /// Notes that a waiting write was appended before its turn, so that its timeout has not started and its
@@ -135,12 +103,20 @@ impl Replica {
         Some(leader.acknowledge_or_delay(&online.state, now, written, Acks::All, ticket, deadline))
     }
 
-    /// Appends writes that have passed [`Leader::can_append_together`] with one disk write. If that fails,
+    /// Whether there are several writes, and they can share one disk write.
+    pub(crate) fn can_produce_together(&self, now: Now, writes: &[ClientWrite]) -> bool {
+        writes.len() > 1
+            && self
+                .as_leader()
+                .is_some_and(|(leader, replica)| leader.can_append_together(replica, now, writes))
+    }
+
+    /// Appends writes that have passed [`Replica::can_produce_together`] with one disk write. If that fails,
     /// each of them gets the same refusal.
-    fn produce_together(
+    pub(crate) fn produce_together(
         &mut self,
         now: Now,
-        writes: Vec<Produce>,
+        writes: Vec<ClientWrite>,
         out: &mut Vec<Effect>,
     ) -> Vec<Result<Produced, TransactionRefusal>> {
         let count = writes.len();
@@ -167,14 +143,14 @@ impl Leader {
 
     /// Whether the writes can share one disk write: none would be refused or be a duplicate, no transaction
     /// is involved, and all fit the active segment.
-    fn can_append_together(&self, replica: &ReplicaState, now: Now, writes: &[Produce]) -> bool {
+    fn can_append_together(&self, replica: &ReplicaState, now: Now, writes: &[ClientWrite]) -> bool {
         let log = &replica.log;
-        let headers =
-            || writes.iter().filter_map(|write| write.batch.as_ref().ok()).map(|batch| batch.header());
+        let writes = || writes.iter().map(|write| &write.produce);
+        let headers = || writes().filter_map(|write| write.batch.as_ref().ok()).map(|batch| batch.header());
         let Some(first) = headers().next() else { return false };
 
         let all_are_writable =
-            writes.iter().all(|write| write.batch.is_ok() && self.is_writable(replica, write.acks));
+            writes().all(|write| write.batch.is_ok() && self.is_writable(replica, write.acks));
         if !all_are_writable {
             return false;
         }
@@ -205,26 +181,32 @@ impl Leader {
         &mut self,
         replica: &mut ReplicaState,
         now: Now,
-        writes: Vec<Produce>,
+        writes: Vec<ClientWrite>,
         out: &mut Vec<Effect>,
     ) -> Result<Result<Vec<Produced>, ProduceRefusal>, LogError> {
         let mut batches = Vec::with_capacity(writes.len());
         let mut responses = Vec::with_capacity(writes.len());
         let mut next_offset = replica.log.end_offset();
-        for Produce { batch, acks, ticket, deadline } in writes {
+        for ClientWrite { produce, is_early, .. } in writes {
+            let Produce { batch, acks, ticket, deadline } = produce;
             let (batch, written) = replica.assign(now, batch.expect("every batch is valid"), next_offset);
             next_offset = batch.header().next_offset();
             batches.push(batch);
-            responses.push(PendingResponse { written, acks, ticket, deadline });
+            responses.push(PendingResponse { written, acks, ticket, deadline, is_early });
         }
 
         if let Err(refusal) = self.append_to_log(replica, now, &batches, out)? {
             return Ok(Err(refusal));
         }
 
-        let results = responses.into_iter().map(|PendingResponse { written, acks, ticket, deadline }| {
-            self.acknowledge_or_delay(replica, now.mono, written, acks, ticket, deadline)
-        });
+        let results =
+            responses.into_iter().map(|PendingResponse { written, acks, ticket, deadline, is_early }| {
+                let produced = self.acknowledge_or_delay(replica, now.mono, written, acks, ticket, deadline);
+                if is_early {
+                    self.purgatory.mark_early(ticket, written.last_offset);
+                }
+                produced
+            });
         Ok(Ok(results.collect()))
     }
 }
