@@ -44,7 +44,7 @@ mod tests {
         assert_eq!(followers.snapshot(BrokerId(2), Mono(0)), None);
         let times = followers.open(BrokerId(2), 0);
         times.record_request(Mono(1_000_000), 1000);
-        times.record_response(Mono(1_500_000), 1, 0);
+        times.record_response(Mono(1_500_000), 0, 0);
         let snapshot = |at| followers.snapshot(BrokerId(2), Mono(at)).expect("it has a stream").0;
         assert_eq!(
             snapshot(1_900_000),
@@ -54,7 +54,7 @@ mod tests {
         times.record_request(Mono(1_503_000), 1000);
         assert_eq!(snapshot(2_000_000).turn_ms, 3, "time parked on the leader does not count");
         let stuck = followers.open(BrokerId(2), 1);
-        stuck.record_response(Mono(1_000_000), 1, 0);
+        stuck.record_response(Mono(1_000_000), 0, 0);
         assert_eq!(snapshot(3_000_000).turn_ms, 2000, "the slowest counts");
         stuck.closed();
         assert_eq!(snapshot(3_000_000).turn_ms, 3);

@@ -299,7 +299,9 @@ impl LeaderContext {
             }
             FollowerFetchResult::Refused(not_served) => turn.refused(not_served),
             // The read limit was zero (`Later`), or there is nothing to send yet (`Parked`).
-            FollowerFetchResult::Later | FollowerFetchResult::Parked { .. } => Outcome::new(served, None),
+            FollowerFetchResult::Later { .. } | FollowerFetchResult::Parked { .. } => {
+                Outcome::new(served, None)
+            }
         }
     }
 }

@@ -66,8 +66,6 @@ struct PartialResponse {
     unsent_bytes: usize,
     /// What is left of the last read, if that was a large one.
     rest: Option<Rest>,
-    /// The number of partitions with records in this response, sent or not.
-    partitions_with_records: usize,
     /// Whether the response has any records, offset updates or errors.
     has_results: bool,
 }
@@ -255,11 +253,8 @@ impl FollowerStream {
                 self.context.diagnostics.metrics.follower_fetch_expires.one();
             }
             self.times.set_responses_overlap(self.session.responses_overlap());
-            self.times.record_response(
-                self.context.clock.mono(),
-                response.partitions_with_records,
-                self.session.queued_partitions(),
-            );
+            let queued = self.session.queued_responses();
+            self.times.record_response(self.context.clock.mono(), queued.all, queued.in_sync);
 
             let partitions = response.unsent;
             self.send_messages(FetchResponse {
@@ -289,9 +284,6 @@ impl FollowerStream {
 
         let is_in_response = self.session.record_served(at, outcome.served);
         if is_in_response && let Some(data) = outcome.data {
-            if !data.batches.is_empty() {
-                response.partitions_with_records += 1;
-            }
             response.push(data);
             if outcome.rest.is_some() {
                 response.rest = outcome.rest;

@@ -95,7 +95,7 @@ impl ThrottledReader {
         // `Served::Later` means that the partition has records but its read limit was zero. The session would
         // try it again at once, and the stream would spin until the token bucket refills. Report it as parked
         // (nothing to send) instead, and let the stream's timer wake it.
-        if outcome.served == Served::Later && is_used_up {
+        if matches!(outcome.served, Served::Later { .. }) && is_used_up {
             let delayed = self.delayed.get_or_insert_with(|| Delayed {
                 retry_at: now.after(THROTTLE_INTERVAL),
                 partitions: Vec::new(),
@@ -139,7 +139,7 @@ fn leaves_records_unsent(served: Served) -> bool {
     match served {
         Served::Records { end, bounds, .. } => end < bounds.log_end,
         // Nothing was read: the limit was zero, the next batch did not fit, or the log changed meanwhile.
-        Served::Later | Served::Nothing => true,
+        Served::Later { .. } | Served::Nothing => true,
         // The follower has every record, or its fetch has failed or diverged (`Ended`).
         Served::News { .. } | Served::Parked { .. } | Served::Ended => false,
     }

@@ -354,16 +354,14 @@ impl ClusterView<'_> {
 /// Estimates the time until a follower has a new write, if one fetch takes `fetch_ms`.
 ///
 /// The follower first needs the fetches for its backlog, or has to finish the response under way, and then
-/// one more fetch for the write. If other partitions fill `queued_responses` responses before this one is
-/// served again, each of these fetches takes `1 + queued_responses` turns.
+/// one more fetch for the write. If other partitions in sync fill `queued` responses before this one is served
+/// again, each of these fetches takes `1 + queued` turns.
 fn time_to_fetch_write_ms(follower: &FollowerDiagnostics, fetch_ms: u64) -> u64 {
     let pace = follower.pace;
+    let queued = pace.queued_in_sync_responses.unwrap_or(pace.queued_responses);
     if pace.max_in_flight > 1 {
         // Each turn completes `max_in_flight` fetches, and the write's own fetch takes a whole turn.
-        let earlier = follower
-            .fetches_behind
-            .saturating_mul(1 + pace.queued_responses)
-            .saturating_add(pace.queued_responses);
+        let earlier = follower.fetches_behind.saturating_mul(1 + queued).saturating_add(queued);
         let turn_us = pace.mean_fetch_us.max(fetch_ms * 1000);
         return fetch_ms + earlier.saturating_mul(turn_us) / pace.max_in_flight / 1000;
     }
@@ -372,7 +370,7 @@ fn time_to_fetch_write_ms(follower: &FollowerDiagnostics, fetch_ms: u64) -> u64 
         0 | 1 => fetch_ms,
         fetches => fetches.saturating_mul(pace.mean_fetch_us.max(fetch_ms * 1000)) / 1000,
     };
-    (earlier_ms + fetch_ms).saturating_mul(1 + pace.queued_responses)
+    (earlier_ms + fetch_ms).saturating_mul(1 + queued)
 }
 
 /// A second estimate of the time for the backlog, which assumes that each fetch takes as long as the current
@@ -387,6 +385,8 @@ fn backlog_ms(follower: &FollowerDiagnostics) -> u64 {
 /// Whether a lagging follower has made no progress in this partition for more than two rounds of its fetch
 /// stream. That happens on a working stream if a throttle keeps the partition out of the responses.
 fn is_starved(follower: &FollowerDiagnostics, fetch_ms: u64) -> bool {
+    // The latest fetch may have been a short one that left the backlogs out.
+    let fetch_ms = fetch_ms.max(follower.pace.mean_fetch_us / 1000);
     let limit = STOPPED_MS + 2 * fetch_ms * (1 + follower.pace.queued_responses);
     let has_not_reported = follower.reported_ms_ago.map_or(follower.log_end.is_none(), |ms| ms > limit);
     has_not_reported && follower.caught_up_ms_ago.is_none_or(|ms| ms > limit)

@@ -365,6 +365,10 @@ pub struct StreamPace {
     pub mean_fetch_us: u64,
     /// How many responses the other partitions fill before this partition is served again.
     pub queued_responses: u64,
+    /// The same if this partition is in sync, and so waits for no backlog. Absent if the leader's release
+    /// serves both kinds alike.
+    #[serde(default)]
+    pub queued_in_sync_responses: Option<u64>,
     /// The follower's limit on the bytes of one partition in a response.
     pub max_bytes: u64,
     /// The fetches that it keeps in flight, or 0 if that is unknown.

@@ -46,6 +46,8 @@ struct State {
     mean_fetch: u64,
     /// How many responses it takes to serve the partitions that did not fit in the last one.
     queued_responses: u64,
+    /// The same for those of them that are in sync.
+    queued_in_sync_responses: u64,
     max_bytes: u64,
 }
 
@@ -94,8 +96,9 @@ impl StreamTimes {
         self.state().first_part.get_or_insert(now.0);
     }
 
-    /// Records a response with `served` partitions, which had no space for the records of `queued` others.
-    pub fn record_response(&self, now: Mono, served: usize, queued: usize) {
+    /// Records a response. It takes `queued` more to serve the partitions for which it had no space, and
+    /// `queued_in_sync` for those of them that are in sync.
+    pub fn record_response(&self, now: Mono, queued: usize, queued_in_sync: usize) {
         let state = &mut *self.state();
         state.held_requests = state.held_requests.saturating_sub(1);
         let sent = state.first_part.take().unwrap_or(now.0);
@@ -112,7 +115,8 @@ impl StreamTimes {
         while state.responses.len() > state.window.saturating_sub(state.held_requests).max(unacknowledged) {
             state.responses.pop_front();
         }
-        state.queued_responses = queued.div_ceil(served.max(1)) as u64;
+        state.queued_responses = queued as u64;
+        state.queued_in_sync_responses = queued_in_sync as u64;
     }
 
     /// Marks the stream as closed.
@@ -137,6 +141,7 @@ impl StreamTimes {
             awaits_request: oldest_sent.is_some(),
             mean_fetch_us: state.mean_fetch,
             queued_responses: state.queued_responses,
+            queued_in_sync_responses: Some(state.queued_in_sync_responses),
             max_bytes: state.max_bytes,
             max_in_flight: state.window as u64,
         };
@@ -154,7 +159,7 @@ mod tests {
         for (ms, overlap) in [(0, false), (130, true), (150, true)] {
             times.record_request(Mono(ms * 1000), 1);
             times.set_responses_overlap(overlap);
-            times.record_response(Mono(ms * 1000), 1, 0);
+            times.record_response(Mono(ms * 1000), 0, 0);
         }
         times.record_request(Mono(280_000), 1);
         assert_eq!(times.snapshot(Mono(280_000)).0.turn_ms, 150);
@@ -166,7 +171,7 @@ mod tests {
         for (ms, overlap) in [(0, false), (10, true)] {
             times.record_request(Mono(ms * 1000), 1);
             times.set_responses_overlap(overlap);
-            times.record_response(Mono(ms * 1000), 1, 0);
+            times.record_response(Mono(ms * 1000), 0, 0);
         }
         times.record_request(Mono(600_000), 1);
         times.record_all_acknowledged();
@@ -181,7 +186,7 @@ mod tests {
         times.set_window(3);
         (0..3).for_each(|_| times.record_request(Mono(0), 1));
         for ms in [100, 200, 300] {
-            times.record_response(Mono(ms * 1000), 1, 0);
+            times.record_response(Mono(ms * 1000), 0, 0);
         }
         times.record_request(Mono(350_000), 1);
         assert_eq!([350_000, 900_000].map(|us| times.snapshot(Mono(us)).0.turn_ms), [250, 550]);

@@ -58,7 +58,10 @@ pub enum FollowerFetchResult {
         bounds: Bounds,
     },
     /// Records are available, but the read limit was zero. The session reads them later.
-    Later,
+    Later {
+        /// The current log bounds.
+        bounds: Bounds,
+    },
     /// An offset update: no records, but the high watermark or the log start moved.
     News {
         /// The current log bounds.
@@ -245,7 +248,7 @@ impl Leader {
         if from < bounds.log_end {
             let may_read = limit.max_bytes > 0 || limit.at_least_one;
             if !may_read {
-                return FollowerFetchResult::Later;
+                return FollowerFetchResult::Later { bounds };
             }
 
             let plan = match self.batch_cache.read(from, limit) {

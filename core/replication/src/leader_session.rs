@@ -1,5 +1,5 @@
-//! The leader side of a fetch session. It keeps each partition's fetch state and a ready list, so the cost of
-//! a response depends only on the partitions that changed.
+//! The leader side of a fetch session. It keeps each partition's fetch state and knows which partitions are
+//! ready, so the cost of a response depends only on those that changed. `serving_order.rs` orders them.
 //!
 //! The runtime builds a response one partition at a time. `next_turn` selects a partition, its replica serves
 //! the fetch, and `record_served` takes the outcome. `finish` then decides whether the response is sent.
@@ -32,6 +32,7 @@ use crate::follower_fetch::{FollowerFetch, FollowerFetchResult};
 use crate::outcome::Bounds;
 use crate::read::{ReadBatches, ReadLimit};
 use crate::seeded::SeededBug;
+use crate::serving_order::{Lane, Place, QueuedResponses, ServingOrder};
 
 /// How long a new high watermark waits for records to be sent with. Under load it thus needs no response of
 /// its own. On an idle partition it is sent after this delay (Kafka waits `replica.fetch.wait.max.ms`).
@@ -82,13 +83,13 @@ pub enum SessionError {
 /// The state of a partition in its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EntryState {
-    /// In the ready list.
+    /// In the serving order.
     Ready,
     /// Being served. `woken` records a wake-up that arrived meanwhile.
     Serving { woken: bool },
     /// Parked in the replica, which wakes it.
     Parked,
-    /// Its window is full, or it has records in the current response.
+    /// Its window is full, or it has had its read in the current response.
     Sent,
     /// Waiting for the follower to send a new fetch state.
     Suspended,
@@ -113,6 +114,10 @@ struct Entry {
     /// Whether the replica has yet to see the latest fetch state.
     has_unseen_fetch: bool,
     state: EntryState,
+    place: Place,
+    /// Whether the replica has shown how far behind the follower is. Until then a turn reads nothing, or the
+    /// backlogs of a new session would all be served as if they were caught up.
+    has_known_lane: bool,
 }
 
 /// The offsets that were last sent to the follower.
@@ -135,7 +140,7 @@ enum OffsetUpdate {
 
 impl Entry {
     /// An entry with nothing in flight, which reads from the follower's log end.
-    fn new(fetch: FetchState) -> Entry {
+    fn new(fetch: FetchState, place: Place) -> Entry {
         Entry {
             fetch,
             position: fetch.position,
@@ -146,7 +151,20 @@ impl Entry {
             offset_update: OffsetUpdate::Due,
             has_unseen_fetch: true,
             state: EntryState::Parked,
+            place,
+            has_known_lane: false,
         }
+    }
+
+    fn make_ready(&mut self, partition: TopicPartition, order: &mut ServingOrder) {
+        self.state = EntryState::Ready;
+        order.insert(partition, self.place);
+    }
+
+    /// Chooses the lane for the next read. The entry must not be ready.
+    fn update_lane(&mut self, bounds: Bounds) {
+        self.place.lane = Lane::at(self.position, bounds);
+        self.has_known_lane = true;
     }
 
     /// Whether `fetch` acknowledges no more than this entry has sent, in the same generation.
@@ -164,10 +182,6 @@ impl Entry {
         }
 
         self.has_unseen_fetch = true;
-        let waited_for_follower = matches!(self.state, EntryState::Sent | EntryState::Suspended);
-        if waited_for_follower {
-            self.state = EntryState::Parked;
-        }
     }
 
     /// Records that the current response carries this high watermark and log start offset.
@@ -202,7 +216,10 @@ pub enum Served {
     /// Nothing was read: the next batch does not fit in the response, or the log changed during the read.
     Nothing,
     /// There are records, but the read limit was zero ([`FollowerFetchResult::Later`]).
-    Later,
+    Later {
+        /// The current log bounds.
+        bounds: Bounds,
+    },
     /// There is only a new high watermark or log start offset to send ([`FollowerFetchResult::News`]).
     News {
         /// The log bounds to send.
@@ -231,7 +248,7 @@ impl Served {
     pub fn other(result: &FollowerFetchResult) -> Served {
         match result {
             FollowerFetchResult::Read { .. } => Served::Nothing,
-            FollowerFetchResult::Later => Served::Later,
+            FollowerFetchResult::Later { bounds } => Served::Later { bounds: *bounds },
             FollowerFetchResult::News { bounds } => Served::News { bounds: *bounds },
             FollowerFetchResult::Parked { untold: changed } => Served::Parked { untold: *changed },
             FollowerFetchResult::Diverging(_)
@@ -250,8 +267,8 @@ pub struct LeaderSession {
     /// The leader's limit on unacknowledged reads per partition.
     max_window: usize,
     entries: BTreeMap<TopicPartition, Entry>,
-    /// The ready list: partitions that may have something to send, in the order in which they are served.
-    ready: VecDeque<TopicPartition>,
+    /// The partitions that may have something to send.
+    order: ServingOrder,
     /// Partitions with a new fetch state. They are served even if the response is full.
     updated: VecDeque<TopicPartition>,
     /// Partitions with a delayed offset update.
@@ -266,8 +283,8 @@ pub struct LeaderSession {
     max_outstanding: usize,
     /// The response that is being built for the oldest request.
     response: PartialResponse,
-    /// The number of partitions with records that did not fit in the last response.
-    queued: usize,
+    /// What did not fit in the last response.
+    queued: QueuedResponses,
     /// The `last_read` of each of the last two responses, oldest first.
     recent_reads: [Option<LastRead>; 2],
     seeded: Option<SeededBug>,
@@ -294,11 +311,9 @@ struct PartialResponse {
     full: bool,
     /// The number of results in it: records, offset updates and errors.
     partitions: usize,
-    /// Partitions whose next batch did not fit. They go first in the next response, because the first batch
-    /// of a response may exceed the size limits.
-    skipped: Vec<TopicPartition>,
-    /// Partitions that have records in it and space in their window. They go last in the next response.
-    served: Vec<TopicPartition>,
+    /// Partitions that are ready again in the next response: those that have records in this one and space
+    /// in their window, and those whose next batch did not fit.
+    held: Vec<TopicPartition>,
     last_read: Option<LastRead>,
 }
 
@@ -332,7 +347,7 @@ impl LeaderSession {
             // With a window of zero, no further read could be sent.
             max_window: max_window.max(1),
             entries: BTreeMap::new(),
-            ready: VecDeque::new(),
+            order: ServingOrder::default(),
             updated: VecDeque::new(),
             delayed_updates: Vec::new(),
             updates_due_at: None,
@@ -340,7 +355,7 @@ impl LeaderSession {
             next_sequence: 0,
             max_outstanding: 1,
             response: PartialResponse::default(),
-            queued: 0,
+            queued: QueuedResponses::default(),
             recent_reads: [None; 2],
             seeded: None,
         }
@@ -373,7 +388,9 @@ impl LeaderSession {
         self.next_sequence += 1;
 
         for partition in request.forgotten {
-            self.entries.remove(&partition);
+            if let Some(entry) = self.entries.remove(&partition) {
+                self.order.remove(partition, entry.place);
+            }
         }
         for (partition, fetch) in request.partitions {
             self.set_fetch_state(partition, fetch);
@@ -402,10 +419,17 @@ impl LeaderSession {
     /// Stores a fetch state from the follower, and queues the partition so that its replica sees it.
     fn set_fetch_state(&mut self, partition: TopicPartition, fetch: FetchState) {
         match self.entries.get_mut(&partition) {
-            Some(entry) if entry.is_continued_by(&fetch) => entry.acknowledge(fetch),
-            _ => {
-                // If a replaced entry is in the ready list, `next_ready` skips it.
-                self.entries.insert(partition, Entry::new(fetch));
+            Some(entry) if entry.is_continued_by(&fetch) => {
+                entry.acknowledge(fetch);
+                entry.make_ready(partition, &mut self.order);
+            }
+            replaced => {
+                if let Some(replaced) = replaced {
+                    self.order.remove(partition, replaced.place);
+                }
+                let mut entry = Entry::new(fetch, self.order.new_place());
+                entry.make_ready(partition, &mut self.order);
+                self.entries.insert(partition, entry);
             }
         }
         self.updated.push_back(partition);
@@ -415,10 +439,7 @@ impl LeaderSession {
     pub fn wake(&mut self, partition: TopicPartition) {
         let Some(entry) = self.entries.get_mut(&partition) else { return };
         match &mut entry.state {
-            EntryState::Parked => {
-                entry.state = EntryState::Ready;
-                self.ready.push_back(partition);
-            }
+            EntryState::Parked => entry.make_ready(partition, &mut self.order),
             EntryState::Serving { woken } => *woken = true,
             EntryState::Ready | EntryState::Sent | EntryState::Suspended => {}
         }
@@ -433,12 +454,22 @@ impl LeaderSession {
         }
 
         let bytes_left = self.bytes_left(&request);
-        let partition = self.next_partition(bytes_left > 0)?;
-        self.begin_turn(partition, bytes_left.min(request.max_partition_bytes))
+        if bytes_left > 0 {
+            if let Some(partition) = self.next_to_read(now, &request) {
+                return self.begin_turn(partition, bytes_left.min(request.max_partition_bytes));
+            }
+            // The order has ended the response early if partitions are still ready.
+            self.response.full = !self.order.is_empty();
+        }
+
+        // Acknowledgements and offset updates need no space. The turn of a caught-up partition shows whether
+        // it has only such an update, or records that have to wait.
+        let partition = self.next_updated().or_else(|| self.order.pop_from(Lane::CaughtUp))?;
+        self.begin_turn(partition, 0)
     }
 
     /// Like [`LeaderSession::next_turn`], but only for a partition whose replica has yet to see its fetch
-    /// state, and without reading records. A partition that has records joins the end of the ready list.
+    /// state, and without reading records. A partition that has records keeps its place in the order.
     pub fn next_acknowledgement(&mut self) -> Option<(TopicPartition, FollowerFetch)> {
         self.requests.front()?;
         let partition = self.next_updated()?;
@@ -447,8 +478,11 @@ impl LeaderSession {
 
     /// Whether further records may join the response that is being built.
     pub fn may_read_more(&self) -> bool {
-        let has_space = self.requests.front().is_some_and(|request| self.bytes_left(request) > 0);
-        has_space && !(self.ready.is_empty() && self.updated.is_empty())
+        self.has_space() && !self.order.is_empty()
+    }
+
+    fn has_space(&self) -> bool {
+        self.requests.front().is_some_and(|request| self.bytes_left(request) > 0)
     }
 
     /// The sequence number of the request whose response is being built.
@@ -470,7 +504,7 @@ impl LeaderSession {
         let window = self.window();
         let entry = self.entries.get_mut(&partition)?;
 
-        let limit = if max_bytes == 0 || entry.is_at_limit(window) {
+        let limit = if max_bytes == 0 || entry.is_at_limit(window) || !entry.has_known_lane {
             NO_RECORDS
         } else {
             // The first batch of a response may exceed both limits (KIP-74).
@@ -514,46 +548,26 @@ impl LeaderSession {
 
             entry.offset_update = OffsetUpdate::Due;
             if entry.state == EntryState::Parked {
-                entry.state = EntryState::Ready;
-                self.ready.push_back(partition);
+                entry.make_ready(partition, &mut self.order);
             }
         }
     }
 
-    /// Takes the next partition to serve. Without space in the response, only partitions with a new fetch
-    /// state are served, so that their acknowledgements still reach the replicas.
-    ///
-    /// Partitions that have waited go before those that the last response served, so none starves (KIP-74).
-    fn next_partition(&mut self, has_space: bool) -> Option<TopicPartition> {
-        if !has_space {
-            return self.next_updated();
-        }
-        seeded_bug!(self.seeded, OversizedBatchWaits => return self.next_updated().or_else(|| self.next_ready()));
-        self.next_ready().or_else(|| self.next_updated())
+    /// Takes the next partition for a response that has space.
+    fn next_to_read(&mut self, now: Mono, request: &PendingRequest) -> Option<TopicPartition> {
+        seeded_bug!(self.seeded, OversizedBatchWaits => return self.next_updated().or_else(|| self.order.pop(now, request.max_bytes)));
+        self.order.pop(now, request.max_bytes)
     }
 
-    /// Takes the next partition whose replica has yet to see its fetch state. Partitions that were removed or
-    /// served since they were queued are dropped.
+    /// Takes the next ready partition whose replica has yet to see its fetch state. Partitions that were
+    /// removed or served since they were queued are dropped.
     fn next_updated(&mut self) -> Option<TopicPartition> {
         while let Some(partition) = self.updated.pop_front() {
-            if let Some(entry) = self.entries.get_mut(&partition)
+            if let Some(entry) = self.entries.get(&partition)
                 && entry.has_unseen_fetch
+                && entry.state == EntryState::Ready
             {
-                if entry.state == EntryState::Ready {
-                    // It is served now, so remove it from the ready list.
-                    self.ready.retain(|ready| *ready != partition);
-                }
-                return Some(partition);
-            }
-        }
-        None
-    }
-
-    /// Takes the next partition from the ready list. Partitions that were removed or have changed state since
-    /// they were queued are dropped.
-    fn next_ready(&mut self) -> Option<TopicPartition> {
-        while let Some(partition) = self.ready.pop_front() {
-            if self.entries.get(&partition).is_some_and(|entry| entry.state == EntryState::Ready) {
+                self.order.remove(partition, entry.place);
                 return Some(partition);
             }
         }
@@ -575,6 +589,7 @@ impl LeaderSession {
     /// [`LeaderSession::generation`].
     pub fn record_served(&mut self, partition: TopicPartition, served: Served) -> bool {
         let window = self.window();
+        let has_space = self.has_space();
         let Some(entry) = self.entries.get_mut(&partition) else { return false };
         let EntryState::Serving { woken } = entry.state else { return false };
 
@@ -587,23 +602,29 @@ impl LeaderSession {
                 entry.last_epoch = Some(last_epoch);
                 entry.in_flight.push_back(end);
                 entry.record_sent_offsets(bounds);
+                self.order.record_read(&mut entry.place, bytes);
+                entry.update_lane(bounds);
                 entry.state = EntryState::Sent;
                 if !entry.is_at_limit(window) {
-                    self.response.served.push(partition);
+                    self.response.held.push(partition);
                 }
             }
-            // If its window is full, the partition waits for an acknowledgement. Otherwise the response was
-            // full, and it is served in the next one.
-            Served::Later => {
+            Served::Later { bounds } => {
+                // If the response has space, these records are not left behind yet.
+                if !has_space || !entry.has_known_lane {
+                    entry.update_lane(bounds);
+                }
+                // If its window is full, the partition waits for an acknowledgement.
                 entry.state = if entry.is_at_limit(window) { EntryState::Sent } else { EntryState::Ready };
             }
-            // The next batch did not fit. The partition stays out of the ready list until `finish`.
+            // The next batch did not fit.
             Served::Nothing if self.response.bytes > 0 => {
-                entry.state = EntryState::Ready;
-                self.response.skipped.push(partition);
+                self.order.record_oversized(&mut entry.place);
+                entry.state = EntryState::Sent;
+                self.response.held.push(partition);
 
                 // If the batch exceeded only the limit per partition, other partitions can still be read.
-                self.response.full = self.requests.front().is_some_and(|request| {
+                self.response.full |= self.requests.front().is_some_and(|request| {
                     let bytes_left = request.max_bytes.saturating_sub(self.response.bytes);
                     bytes_left < request.max_partition_bytes
                 });
@@ -614,6 +635,7 @@ impl LeaderSession {
             Served::Nothing => entry.state = EntryState::Ready,
             Served::News { bounds } => {
                 entry.record_sent_offsets(bounds);
+                entry.update_lane(bounds);
                 // The replica has not parked the stream and would not wake it, so it needs another turn.
                 entry.state = EntryState::Ready;
             }
@@ -629,12 +651,12 @@ impl LeaderSession {
             Served::Ended => entry.state = EntryState::Suspended,
         }
         if entry.state == EntryState::Ready {
-            self.ready.push_back(partition);
+            self.order.insert(partition, entry.place);
         }
 
         let is_in_response = match served {
             Served::Records { .. } | Served::News { .. } | Served::Ended => true,
-            Served::Nothing | Served::Later | Served::Parked { .. } => false,
+            Served::Nothing | Served::Later { .. } | Served::Parked { .. } => false,
         };
         if is_in_response {
             self.response.partitions += 1;
@@ -646,7 +668,7 @@ impl LeaderSession {
     /// runtime splits such reads to bound their memory. Together the pieces count as one read of the
     /// partition's window.
     pub fn record_piece(&mut self, partition: TopicPartition, piece: Served) {
-        let Served::Records { bytes, end, last_epoch, .. } = piece else { return };
+        let Served::Records { bytes, end, last_epoch, bounds } = piece else { return };
         self.response.bytes += bytes;
         self.response.last_read = Some(LastRead { partition, end });
 
@@ -654,6 +676,8 @@ impl LeaderSession {
         entry.position = end;
         entry.last_epoch = Some(last_epoch);
         *entry.in_flight.back_mut().expect("the first piece is in flight") = end;
+        self.order.record_bytes(entry.place.lane, bytes);
+        entry.update_lane(bounds);
     }
 
     /// The generation in which this partition was last served.
@@ -686,28 +710,21 @@ impl LeaderSession {
         Some(sequence)
     }
 
-    /// Resets the response and orders the ready list so that no partition starves: those whose batch did not
-    /// fit go first, and those that were just served go last.
     fn start_next_response(&mut self) {
-        let PartialResponse { skipped, served, last_read, .. } = std::mem::take(&mut self.response);
+        let PartialResponse { held, last_read, .. } = std::mem::take(&mut self.response);
         let [_, previous_read] = self.recent_reads;
         self.recent_reads = [previous_read, last_read];
 
-        for partition in skipped.into_iter().rev() {
-            self.ready.push_front(partition);
-        }
-        self.queued = self.ready.len();
-
-        for partition in served {
+        self.queued = self.order.finish_response();
+        for partition in held {
             if let Some(entry) = self.entries.get_mut(&partition) {
-                entry.state = EntryState::Ready;
-                self.ready.push_back(partition);
+                entry.make_ready(partition, &mut self.order);
             }
         }
     }
 
-    /// The number of partitions with records that did not fit in the last response.
-    pub fn queued_partitions(&self) -> usize {
+    /// How long the partitions that did not fit in the last response have to wait.
+    pub fn queued_responses(&self) -> QueuedResponses {
         self.queued
     }
 
@@ -731,8 +748,7 @@ impl LeaderSession {
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.
     #[deprecated(note = "call `next_turn`, which returns `None` if there is none")]
     pub fn has_turns(&self) -> bool {
-        let has_partitions = !self.updated.is_empty() || !self.ready.is_empty();
-        !self.requests.is_empty() && has_partitions
+        !self.requests.is_empty() && !self.order.is_empty()
     }
 
     /// When the waiting request expires or a delayed high watermark is due, whichever is first.

@@ -11,6 +11,11 @@ const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: 
 /// The log end of a partition whose backlog outlasts the test.
 const ENDLESS: i64 = 9999;
 
+/// The outcome of a turn that reads nothing of such a backlog.
+const LATER: Served = Served::Later {
+    bounds: Bounds { high_watermark: Offset(0), log_start: Offset(0), log_end: Offset(ENDLESS) },
+};
+
 fn new_session(max_window: usize) -> LeaderSession {
     LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), max_window)
 }
@@ -71,7 +76,7 @@ fn a_postponed_fetch_keeps_its_acknowledgement() {
     assert_eq!(session.next_turn(Mono(0)), None);
 
     session.wake(AT);
-    assert_eq!(turn(&mut session, Mono(0), Served::Later).acknowledged, Some(Offset(5)));
+    assert_eq!(turn(&mut session, Mono(0), LATER).acknowledged, Some(Offset(5)));
 }
 
 /// Serves 50 requests for partitions with endless backlogs, where partition `i` has batches of
@@ -99,7 +104,7 @@ fn longest_waits(batch_sizes: &[usize], max_bytes: usize, window: usize, in_part
             let index = usize::try_from(at.partition.0).expect("an index");
             let bytes = batch_sizes[index];
             let served = if limit.max_bytes == 0 {
-                Served::Later
+                LATER
             } else if bytes > limit.max_bytes && !limit.at_least_one {
                 Served::Nothing
             } else {
@@ -242,7 +247,7 @@ impl Pipelined {
             while let Some((_, fetch)) = self.session.next_turn(Mono(0)) {
                 traffic.acknowledged.extend(fetch.acknowledged.map(|offset| offset.0));
                 let served = if fetch.limit.max_bytes == 0 {
-                    Served::Later
+                    LATER
                 } else {
                     response.push(fetch.position.0);
                     records(9, fetch.position.plus(1), bounds(0, ENDLESS))
@@ -381,7 +386,7 @@ impl Link {
                 let served = if end > log_end {
                     Served::Parked { untold: false }
                 } else if fetch.limit.max_bytes == 0 {
-                    Served::Later
+                    LATER
                 } else {
                     record = Some(SentRecord { at, end });
                     records(1, Offset(end), bounds(0, log_end))
@@ -429,6 +434,9 @@ fn the_pieces_of_a_read_share_one_place_in_the_window_and_count_against_the_resp
     let mut session = new_session(1);
     let both = vec![(AT, fetch(0)), (partition(1), fetch(0))];
     session.request(Mono(0), SessionRequest { max_bytes: 100, ..request(0, both) }).expect("in order");
+    // The first turn of each partition only finds its lane.
+    turn(&mut session, Mono(0), LATER);
+    turn(&mut session, Mono(0), LATER);
     turn(&mut session, Mono(0), records(30, Offset(3), bounds(0, ENDLESS)));
     session.record_piece(AT, records(50, Offset(8), bounds(0, ENDLESS)));
     assert_eq!(turn(&mut session, Mono(0), Served::Parked { untold: false }).limit.max_bytes, 20);
@@ -436,9 +444,9 @@ fn the_pieces_of_a_read_share_one_place_in_the_window_and_count_against_the_resp
 
     // The first piece alone does not free the window.
     session.request(Mono(0), request(1, vec![(AT, fetch(3))])).expect("in order");
-    assert_eq!(turn(&mut session, Mono(0), Served::Later).limit, NO_RECORDS);
+    assert_eq!(turn(&mut session, Mono(0), LATER).limit, NO_RECORDS);
     session.request(Mono(0), request(2, vec![(AT, fetch(8))])).expect("in order");
-    let next = turn(&mut session, Mono(0), Served::Later);
+    let next = turn(&mut session, Mono(0), LATER);
     assert_eq!((next.position, next.limit.max_bytes), (Offset(8), 1 << 20));
 }
 

@@ -90,6 +90,14 @@ fn a_write_waits_for_the_turns_of_other_partitions() {
 }
 
 #[test]
+fn a_write_does_not_wait_for_the_backlogs_of_other_partitions() {
+    let mut cluster = with_backlog(3);
+    cluster.third().pace.queued_responses = 15;
+    cluster.third().pace.queued_in_sync_responses = Some(0);
+    assert_eq!(cluster.diagnose().outcome, after(1200));
+}
+
+#[test]
 fn a_long_backlog_ends_in_a_removal_only_if_the_follower_can_be_spared() {
     let mut cluster = with_backlog(199);
     cluster.query.timeout_ms = 120_000;
@@ -113,6 +121,11 @@ fn a_partition_that_stands_still_on_a_working_stream_is_not_catching_up() {
     cluster.third().reported_ms_ago = Some(5000);
     assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut);
     has(&cluster.diagnose().text, &["does not advance"]);
+
+    // The latest fetch was quick only because it left the backlogs out.
+    cluster.third().pace.mean_fetch_us = 1_250_000;
+    cluster.third().pace.queued_responses = 15;
+    assert!(!cluster.diagnose().text.contains("does not advance"));
 }
 
 #[test]

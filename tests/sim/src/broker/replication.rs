@@ -269,11 +269,9 @@ impl Broker {
             if let Some((_, times)) =
                 self.streams.times.get(&session.follower()).filter(|(id, _)| *id == stream)
             {
-                let served = partitions.iter().filter(
-                    |it| matches!(&it.response, FetchResponse::Data { records, .. } if !records.is_empty()),
-                );
                 times.set_responses_overlap(session.responses_overlap());
-                times.record_response(cx.now(), served.count(), session.queued_partitions());
+                let queued = session.queued_responses();
+                times.record_response(cx.now(), queued.all, queued.in_sync);
             }
             cx.send(Node::Broker(session.follower()), Message::Fetched { stream, partitions });
         }
@@ -316,6 +314,6 @@ fn serve_partition(
         FollowerFetchResult::Diverging(divergence) => (served, Some(FetchResponse::Diverging(divergence))),
         FollowerFetchResult::OutOfRange => (served, Some(FetchResponse::Error(ErrorCode::OffsetOutOfRange))),
         FollowerFetchResult::Refused(reason) => refuse(reason),
-        FollowerFetchResult::Later | FollowerFetchResult::Parked { .. } => (served, None),
+        FollowerFetchResult::Later { .. } | FollowerFetchResult::Parked { .. } => (served, None),
     }
 }

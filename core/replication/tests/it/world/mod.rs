@@ -265,7 +265,7 @@ impl World {
                 self.sent_offsets.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(Vec::new(), bounds))
             }
-            FollowerFetchResult::Later => unreachable!("the limit is never zero here"),
+            FollowerFetchResult::Later { .. } => unreachable!("the limit is never zero here"),
             FollowerFetchResult::Parked { .. } => {
                 self.print(format!("{id} is parked"));
                 None
