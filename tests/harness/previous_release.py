@@ -67,7 +67,7 @@ def shortest_build(sources: pathlib.Path) -> list[str]:
     return [f"profile.dev.{setting}" for setting in settings]
 
 
-PREVIOUS = Release("0.6.0", "e29fbd5", "MINIKAFKA_TEST_PREVIOUS_BIN")
+PREVIOUS = Release("0.7.0", "92b8699", "MINIKAFKA_TEST_PREVIOUS_BIN")
 # The last release that records a broker's former directories, but does not mark their logs.
 FORMAT_8 = Release("0.4.0", "45383b7", "MINIKAFKA_TEST_FORMAT_8_BIN")
 # The last release whose clusters have no identity.

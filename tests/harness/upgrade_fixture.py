@@ -14,6 +14,7 @@ The archives in tests/upgrade hold:
   the stop, checksums in the shutdown markers.
 - `release-0.4.0-…` to `release-0.6.0-…`: The same at feature level 2, with a replica that is being moved and a
   broker whose directory was replaced.
+- `release-0.7.0-…`: The same at feature level 3.
 - `dynamic-voters.tar.gz`: Two killed controllers whose snapshot and log hold added and removed voters, and
   their broker.
 - `empty-batches.tar.gz`, `oversized-config.tar.gz`: Compacted logs with empty batches; metadata with a config

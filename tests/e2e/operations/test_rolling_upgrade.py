@@ -160,7 +160,7 @@ def test_a_cluster_of_0_3_0_gets_its_id_when_it_is_finalized(layout):
 @pytest.mark.slow
 @pytest.mark.upgrade
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
-@pytest.mark.parametrize(("release", "its_level"), [(LEVEL_1, 1), (PREVIOUS, 2)], ids=["0.3.0", "previous"])
+@pytest.mark.parametrize(("release", "its_level"), [(LEVEL_1, 1), (PREVIOUS, 3)], ids=["0.3.0", "previous"])
 def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout):
     previous = binary_of(release)
     with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
