@@ -113,7 +113,8 @@ impl Batch<Received> {
 
         let payload = &bytes[HEADER_BYTES..header.size];
         let limit = MAX_DECOMPRESSED_BYTES.min(*budget);
-        let decompress = || Decompressor::new(codec, payload, limit).map_err(BatchRefusal::Undecompressable);
+        let decompress =
+            || Decompressor::strict(codec, payload, limit).map_err(BatchRefusal::Undecompressable);
         let (max_timestamp, trace) = if codec == CompressionType::None {
             // `max.decompressed.message.bytes` does not apply to uncompressed records.
             check_records(&header, &mut &*payload, usize::MAX, rules, now)?

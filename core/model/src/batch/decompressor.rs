@@ -88,7 +88,25 @@ impl<'a> Decompressor<'a> {
             #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
             left_out => return Err(DecompressError::LeftOut(left_out)),
         };
-        Ok(Decompressor { codec, source, limit, total_out: 0, chunk: Vec::new(), consumed: 0, error: None })
+        Ok(Decompressor::from_source(codec, source, limit))
+    }
+
+    /// Like [`Decompressor::new`], for a producer's payload: it also fails where Kafka's decoder would.
+    pub(super) fn strict(
+        codec: CompressionType,
+        packed: &'a [u8],
+        limit: usize,
+    ) -> Result<Decompressor<'a>, DecompressError> {
+        #[cfg(feature = "lz4")]
+        if codec == CompressionType::Lz4 {
+            let frame = super::lz4_frame::StrictFrame::new(packed).map_err(|e| damaged(codec, &e))?;
+            return Ok(Decompressor::from_source(codec, Source::Stream(Box::new(frame)), limit));
+        }
+        Decompressor::new(codec, packed, limit)
+    }
+
+    fn from_source(codec: CompressionType, source: Source<'a>, limit: usize) -> Decompressor<'a> {
+        Decompressor { codec, source, limit, total_out: 0, chunk: Vec::new(), consumed: 0, error: None }
     }
 
     /// Decompresses the entire payload into one buffer.

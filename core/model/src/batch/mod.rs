@@ -13,6 +13,8 @@ mod compression;
 mod decompressor;
 mod filter;
 mod header;
+#[cfg(feature = "lz4")]
+mod lz4_frame;
 mod marker;
 mod records;
 mod refusal;
