@@ -13,7 +13,8 @@ public class CountRecords {
         for (int index = 2; index < args.length; index++) {
             var partitions = List.of(new TopicPartition(args[1], Integer.parseInt(args[index])));
             int count = 0;
-            try (var consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+            var bytes = new ByteArrayDeserializer();
+            try (var consumer = new KafkaConsumer<>(config, bytes, bytes)) {
                 consumer.assign(partitions);
                 consumer.seekToBeginning(partitions);
                 long end = consumer.endOffsets(partitions).get(partitions.get(0));

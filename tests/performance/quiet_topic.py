@@ -2,8 +2,8 @@
 
     MINIKAFKA_BIN=target/release/minikafka target/e2e-venv/bin/python tests/performance/quiet_topic.py
 
-minikafka and Kafka 4.4 run in turn, each as three combined nodes with default settings, in a network namespace.
-`tc` limits what broker 1 sends to the other brokers. Needs Java 17 and Maven.
+minikafka and Kafka 4.4 run in turn, each as three combined nodes with default settings, in a network
+namespace. `tc` limits what broker 1 sends to the other brokers. Needs Java 17 and Maven.
 """
 
 import argparse
@@ -30,6 +30,7 @@ MIB = 1 << 20
 WRITES = 10
 # No multiple of the time for a response, so that the writes meet it at different moments.
 WRITE_INTERVAL = 2.75
+FILTER = "filter add dev lo parent 1: protocol ip"
 
 
 @contextlib.contextmanager
@@ -83,10 +84,8 @@ def narrow_link(port, bytes_per_second, clients):
         tc(f"class add dev lo parent 1: classid 1:1 htb rate {bytes_per_second}bps burst 128k quantum 65536")
         for client in clients:
             own_port = client.s.getsockname()[1]
-            tc(
-                f"filter add dev lo parent 1: protocol ip prio 1 u32 match ip dport {own_port} 0xffff flowid 1:0"
-            )
-        tc(f"filter add dev lo parent 1: protocol ip prio 2 u32 match ip sport {port} 0xffff flowid 1:1")
+            tc(f"{FILTER} prio 1 u32 match ip dport {own_port} 0xffff flowid 1:0")
+        tc(f"{FILTER} prio 2 u32 match ip sport {port} 0xffff flowid 1:1")
         yield
     finally:
         tc("qdisc del dev lo root")

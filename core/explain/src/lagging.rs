@@ -354,8 +354,8 @@ impl ClusterView<'_> {
 /// Estimates the time until a follower has a new write, if one fetch takes `fetch_ms`.
 ///
 /// The follower first needs the fetches for its backlog, or has to finish the response under way, and then
-/// one more fetch for the write. If other partitions in sync fill `queued` responses before this one is served
-/// again, each of these fetches takes `1 + queued` turns.
+/// one more fetch for the write. If other partitions in sync fill `queued` responses before this one is
+/// served again, each of these fetches takes `1 + queued` turns.
 fn time_to_fetch_write_ms(follower: &FollowerDiagnostics, fetch_ms: u64) -> u64 {
     let pace = follower.pace;
     let queued = pace.queued_in_sync_responses.unwrap_or(pace.queued_responses);

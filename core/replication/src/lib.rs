@@ -82,6 +82,7 @@ mod replica;
 mod replica_selector;
 mod role_change;
 mod seeded;
+mod served;
 mod serving_order;
 mod set_aside;
 mod state;
@@ -112,7 +113,7 @@ pub use follower_fetch::{FollowerFetch, FollowerFetchResult};
 pub use follower_session::{FetchLimits, FollowerSession};
 pub use foreign_controllers::ForeignControllers;
 pub use isr::{Isr, IsrState};
-pub use leader_session::{LeaderSession, Served, SessionError, SessionRequest};
+pub use leader_session::{LeaderSession, SessionError, SessionRequest};
 pub use lifecycle::{
     BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
     Replaced, ShutDown,
@@ -130,6 +131,7 @@ pub use read::{Isolation, ReadBatches, ReadLimit, ReadPlan, fetches_to_log_end};
 pub use reason::{LaggingReplica, Reason, UncommittedWrite};
 pub use replica::Replica;
 pub use seeded::{SeededBug, TransactionBug};
+pub use served::Served;
 pub use serving_order::QueuedResponses;
 pub use set_aside::SetAsideBatches;
 pub use status::{ReplicaStatus, RoleName};

@@ -1,4 +1,4 @@
-"""A partition in sync does not wait for the backlogs on its fetcher thread. core/replication tests the order."""
+"""A partition in sync does not wait for the backlogs on its fetcher thread."""
 
 import itertools
 

@@ -1,8 +1,8 @@
 //! Reads a producer's lz4 frame as strictly as Kafka does.
 //!
-//! `lz4_flex` also reads the legacy format, linked blocks, frames without an end mark, and blocks that end too
-//! soon after a match. Java's consumer would fail at such a batch on every poll. Stored batches are still read
-//! by `lz4_flex` alone, because earlier releases accepted them.
+//! `lz4_flex` also reads the legacy format, linked blocks, frames without an end mark, and blocks that end
+//! too soon after a match. Java's consumer would fail at such a batch on every poll. Stored batches are still
+//! read by `lz4_flex` alone, because earlier releases accepted them.
 
 use std::io::{self, BufRead, Read};
 
@@ -69,8 +69,8 @@ impl<'a> StrictFrame<'a> {
         Ok(frame)
     }
 
-    /// Decompresses the next block, and returns its size. Zero ends the data: like Kafka, this ignores whatever
-    /// follows the end mark or an empty block.
+    /// Decompresses the next block, and returns its size. Zero ends the data: like Kafka, this ignores
+    /// whatever follows the end mark or an empty block.
     fn next_block(&mut self) -> io::Result<usize> {
         let length = u32::from_le_bytes(self.take_input(4)?.try_into().expect("four bytes"));
         let block = self.take_input((length & !STORED_BLOCK) as usize)?;
