@@ -27,7 +27,10 @@ const DIFFERENCES: &[(&str, i16)] = &[
     ("lz4: a wrong content checksum", -1),
     ("lz4: 4 literals after the last match", -1),
     ("lz4: a match with offset zero", -1),
-    // Both refuse these.
+    ("zstd: a content size that is too large, and an empty block last", -1),
+    // Kafka refuses this window too, unless the frame declares its size and is small.
+    ("zstd: a window of 28 bits and a content size", -1),
+    // Both refuse this.
     ("zstd: nothing", -1),
     // Finding this would take a second pass over each full block.
     ("lz4: a full block whose last match starts 11 bytes before its end", 0),
