@@ -425,3 +425,15 @@ fn partitions_that_join_again_and_again_starve_no_other_backlog() {
     }
     assert!((0..40).all(|index| served.contains(&index)));
 }
+
+#[test]
+fn a_batch_that_did_not_fit_goes_before_partitions_with_older_reads() {
+    let mut stream = Stream::new();
+    stream.add(0..2, Log::in_isr(10));
+    stream.add_written(150);
+
+    stream.write([0, WRITTEN], 1);
+    assert!(!stream.respond().has(WRITTEN));
+    stream.write([1], 1);
+    assert!(stream.respond().has(WRITTEN));
+}
