@@ -137,8 +137,8 @@ def measure(name, brokers, args):
         f"{name}: median {statistics.median(seconds):.2f} s ({min(seconds):.2f} to {max(seconds):.2f}),",
         f"{sum(code != 0 for code in codes)} of {WRITES} writes failed, smallest ISR {isr} of 2,",
         f"link at {rate:.2f} MiB/s",
-        flush=True,
     )
+    print("  each write:", *(f"{it:.2f}" for it in seconds), flush=True)
 
 
 def main():
