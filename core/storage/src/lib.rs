@@ -58,9 +58,9 @@ pub use disk::{DirEntry, Disk, EntryKind, File, OpenMode, read_full};
 pub use epoch_history::{EpochEntry, EpochHistory};
 pub use error::{Damage, DiskOp, LogError, Reach, is_resource_exhaustion};
 pub use log::{
-    Appended, Backlog, Candidate, CompactionError, Cut, DeletedSegment, DeletionReason, EpochCheckpoint,
-    ExpiredTails, Leftovers, Log, LogOutline, LogReader, Opening, ReadLimit, ReadRecords, ReadStop,
-    RecoveryReport, Remainder, Removal, Retained, Round, RoundStats, SegmentOutline, SnapshotSync,
+    Appended, Backlog, Candidate, CompactionError, CopySource, Cut, DeletedSegment, DeletionReason,
+    EpochCheckpoint, ExpiredTails, Leftovers, Log, LogOutline, LogReader, Opening, ReadLimit, ReadRecords,
+    ReadStop, RecoveryReport, Remainder, Removal, Retained, Round, RoundStats, SegmentOutline, SnapshotSync,
     SyncInProgress, SyncPlan, SyncUpto, Synced, TailCache, TailExpiry, TimeHit, TornTail, Truncated,
     Verified, move_torn_files,
 };

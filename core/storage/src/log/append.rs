@@ -151,7 +151,7 @@ impl Log {
     }
 
     /// Syncs the directory if files were created or renamed since its last sync.
-    fn sync_directory(&mut self) -> Result<(), LogError> {
+    pub(super) fn sync_directory(&mut self) -> Result<(), LogError> {
         if self.names_changed > self.names_durable {
             self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
             self.names_durable = self.names_changed;

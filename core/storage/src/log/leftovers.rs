@@ -194,7 +194,8 @@ impl Listing {
         }
         stale.starts = self.starts.into_iter().filter(|start| Some(*start) != saved_start).collect();
 
-        Ok((LogFiles { segments: chain.current, chained: chain.chained, extent, saved_start }, stale))
+        let Chain { current: segments, chained, .. } = chain;
+        Ok((LogFiles { segments, chained, extent, saved_start, ..LogFiles::default() }, stale))
     }
 
     /// The index of the segment with this base offset.

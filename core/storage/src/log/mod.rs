@@ -9,6 +9,7 @@
 mod append;
 mod compaction;
 mod consumer_read;
+mod copy_source;
 mod cut_tail;
 mod damaged;
 mod epoch_file;
@@ -39,6 +40,7 @@ mod unconfirmed_tails;
 pub use append::Appended;
 pub use compaction::{Backlog, Candidate, CompactionError, Round, RoundStats};
 pub use consumer_read::ReadStop;
+pub use copy_source::CopySource;
 pub use cut_tail::Cut;
 pub use epoch_file::EpochCheckpoint;
 pub use leftovers::Leftovers;
@@ -82,6 +84,7 @@ use extent::{Cleaned, Extent};
 /// - [`SyncPlan::run`] and [`EpochCheckpoint::run`], which need no lock;
 /// - [`Log::sync`], [`Log::close`], [`Log::cut`] and a truncation;
 /// - retention, if it must save producer state first;
+/// - [`Log::set_copy_source`], if the source changes;
 /// - an append that leaves a gap or reaches `flush.messages`.
 ///
 /// An operation that fails with [`LogError::is_resource_exhaustion`] leaves the log usable and can be
@@ -104,6 +107,10 @@ pub struct Log {
     saved_start: Option<Offset>,
     /// Whether changes of `start` are saved in a start file.
     start_file_enabled: bool,
+    /// Where the records come from, if the log is an unfinished copy.
+    copy_source: Option<CopySource>,
+    /// The sources that have a file in the directory (`copy_source.rs`).
+    saved_copy_sources: Vec<CopySource>,
     /// The log end offset.
     end: Offset,
     /// Every record below this offset is durable.

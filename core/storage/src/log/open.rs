@@ -20,7 +20,7 @@ use super::removal::remove;
 use super::snapshots::Replayed;
 use super::transactions::replace_aborted;
 use super::truncate::{read_truncation_marker, truncation_marker_path};
-use super::{Cleaned, Extent, Log, start_file, torn_tail};
+use super::{Cleaned, CopySource, Extent, Log, start_file, torn_tail};
 use crate::checkpoint::sync_parent;
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
@@ -85,6 +85,7 @@ impl Log {
         let (files, stale) = LogFiles::list(disk, dir, &config, &opening, recovery_point)?;
         let extent = files.extent;
         let saved_start = files.saved_start;
+        let copy_sources = files.copy_sources.clone();
         let opening = Opening { start_offset: saved_start.or(opening.start_offset), ..opening };
 
         let CheckedLog { mut segments, end, epochs, epochs_changed } =
@@ -106,6 +107,7 @@ impl Log {
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.extent = extent;
         log.saved_start = saved_start;
+        log.load_copy_source(copy_sources);
         if let Some(extent) = extent {
             log.superseding_below = extent.superseding_below;
             // The active segment is never compacted, so a first dirty offset above its base is outdated.
@@ -173,6 +175,8 @@ impl Log {
             start: segments[0].base,
             saved_start: None,
             start_file_enabled: false,
+            copy_source: None,
+            saved_copy_sources: Vec::new(),
             segments: Arc::new(segments),
             tail: Tail::new(now),
             prepared: None,
@@ -226,7 +230,9 @@ impl Log {
     fn recover_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let first_scanned = self.segments.len().saturating_sub(report.scanned_segments);
         let trusted = self.base_or_end(first_scanned);
-        self.remove_snapshots(|offset| offset > trusted)?;
+        // A snapshot inside a segment may be left over from records that have since been replaced.
+        let is_inside_segment = |offset| offset < self.end && self.is_stray_snapshot(offset);
+        self.remove_snapshots(|offset| offset > trusted || is_inside_segment(offset))?;
 
         let Replayed { producers, aborted, unusable } =
             self.replay(&self.segments, trusted..self.end, opening.now)?;
@@ -235,9 +241,7 @@ impl Log {
         self.producers = producers;
         self.track_recovered_markers();
 
-        // A snapshot inside a segment may be left over from records that have since been replaced.
-        let is_inside_segment = |offset| offset < self.end && self.is_stray_snapshot(offset);
-        self.remove_snapshots(|offset| unusable.contains(&offset) || is_inside_segment(offset))?;
+        self.remove_snapshots(|offset| unusable.contains(&offset))?;
         report.bad_snapshots = unusable.len();
 
         if report.scanned_segments > 0 && self.end > self.newest().base {
@@ -270,6 +274,7 @@ impl LogFiles {
         let mut segments = Vec::new();
         let mut extents = Vec::new();
         let mut starts = Vec::new();
+        let mut copy_sources = Vec::new();
         let mut with_aborts = BTreeSet::new();
         for entry in disk.list(dir).at(DiskOp::List, dir)? {
             let file = SegmentFile::parse(&entry.name);
@@ -280,6 +285,7 @@ impl LogFiles {
             }
             extents.extend(Extent::parse(&entry.name));
             starts.extend(start_file::parse(&entry.name));
+            copy_sources.extend(CopySource::parse(&entry.name));
             if let (Some((base, SegmentFile::Log)), EntryKind::File) = (file, entry.kind) {
                 let path = dir.join(&entry.name);
                 let file = disk.open(&path, mode).at(DiskOp::Open, &path)?;
@@ -306,7 +312,7 @@ impl LogFiles {
         if files.extent.is_some() {
             allow_gaps(&**disk, dir, config, files.extent)?;
         }
-        Ok((files, stale))
+        Ok((LogFiles { copy_sources, ..files }, stale))
     }
 
     /// Checks that nothing is missing between the log start and the base of segment `last`.

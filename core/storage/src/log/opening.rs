@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use minikafka_model::{Offset, WallMs};
 
+use super::copy_source::CopySource;
 use super::extent::Extent;
 use crate::segment::Segment;
 
@@ -34,4 +35,6 @@ pub(super) struct LogFiles {
     pub(super) extent: Option<Extent>,
     /// The log start offset, if the directory has a start file (`start_file.rs`).
     pub(super) saved_start: Option<Offset>,
+    /// The sources that have a file (`copy_source.rs`).
+    pub(super) copy_sources: Vec<CopySource>,
 }

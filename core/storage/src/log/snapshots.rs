@@ -237,9 +237,9 @@ impl Log {
                 unusable.push(offset);
                 continue;
             };
-            // Skip a snapshot with an open transaction if the log after it is compacted. The marker may have
-            // been removed, and the replay would then leave the transaction open.
-            let precedes_compacted = offset < self.cleaned.first_dirty.min(end);
+            // Skip a snapshot with an open transaction if the log after it was compacted, here or on the
+            // leader. The marker may have been removed, and the replay would then leave the transaction open.
+            let precedes_compacted = offset < self.cleaned.first_dirty.max(self.compacted_below()).min(end);
             if precedes_compacted && saved.producers.transactions.oldest_open().is_some() {
                 continue;
             }

@@ -10,9 +10,9 @@ use minikafka_model::batch::BatchHeader;
 use minikafka_model::{Offset, WallMs};
 
 use super::Log;
-use super::read::{LogReader, ReadRecords, segments_from};
+use super::read::{LogReader, ReadRecords, each_header, segments_from};
 use crate::aborted::AbortedTransaction;
-use crate::error::LogError;
+use crate::error::{LogError, unless_damaged};
 use crate::producer::UnstableTransaction;
 use crate::segment::Segment;
 
@@ -100,7 +100,9 @@ impl Log {
         let mut invalid: Vec<Range<usize>> = Vec::new();
         for index in 0..count {
             let is_valid = self.segments[index].load_aborted(self.base_or_end(index + 1))?;
-            if !is_valid {
+            if is_valid {
+                self.drop_aborts_without_records(&self.segments[index])?;
+            } else {
                 match invalid.last_mut() {
                     Some(run) if run.end == index => run.end += 1,
                     _ => invalid.push(index..index + 1),
@@ -114,6 +116,45 @@ impl Log {
             replace_aborted(&self.segments[run], replayed.aborted)?;
         }
         Ok(())
+    }
+
+    /// Drops the entries whose transactions have no records left, which a rebuild would not find either.
+    ///
+    /// Such entries may be left over in a copy of the directory. A replica that fetches a segment again, once
+    /// the leader has removed the aborted records, writes no index that would overwrite the old one. If the
+    /// marker of an old entry has gone too, consumers would skip the producer's committed records after it.
+    fn drop_aborts_without_records(&self, segment: &Segment) -> Result<(), LogError> {
+        let entries = segment.aborted().entries.clone();
+        let complete_from = self.compacted_below().max(self.first_segment());
+
+        let mut needed = Vec::new();
+        for entry in &entries {
+            // Damage may hide records, so the entry then stays.
+            if entry.first_offset >= complete_from || unless_damaged(self.has_records(entry))? != Some(false)
+            {
+                needed.push(*entry);
+            }
+        }
+
+        if needed.len() < entries.len() {
+            segment.aborted().replace(needed);
+            segment.save_aborted()?;
+        }
+        Ok(())
+    }
+
+    /// Whether a segment still has a record of this transaction.
+    fn has_records(&self, transaction: &AbortedTransaction) -> Result<bool, LogError> {
+        let mut found = false;
+        each_header(&self.segments, transaction.first_offset.max(self.first_segment()), |_, _, header| {
+            if header.base_offset >= transaction.last_offset {
+                return Ok(false);
+            }
+            found =
+                header.producer_id == Some(transaction.producer) && !header.is_control() && header.count > 0;
+            Ok(!found)
+        })?;
+        Ok(found)
     }
 
     /// The base offset of the segment with this index, or the log end if there is no such segment.

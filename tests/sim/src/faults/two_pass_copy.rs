@@ -136,7 +136,15 @@ impl Injector {
         let now = self.cx.clocks().wall;
         let copied = open_logs(id, &copy, now)?;
         for (name, expected) in open_logs(id, &original, now)? {
-            let problem = copied[&name].as_ref().err().map_or("it serves other records", String::as_str);
+            let problem = match (&copied[&name], &expected) {
+                (Err(error), _) => error.clone(),
+                (Ok(copy), Ok(original)) if copy.aborted != original.aborted => {
+                    let extra = copy.aborted.iter().find(|it| !original.aborted.contains(it));
+                    let missing = original.aborted.iter().find(|it| !copy.aborted.contains(it));
+                    format!("it has the extra abort {extra:?}, and lacks {missing:?}")
+                }
+                _ => "it serves other records".to_owned(),
+            };
             ensure!(
                 copied[&name] == expected,
                 "the copy of {name} on {node:?} differs from its original: {problem}"

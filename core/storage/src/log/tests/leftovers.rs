@@ -2,9 +2,13 @@
 
 use std::path::PathBuf;
 
+use minikafka_model::BrokerId;
+use minikafka_model::batch::Batch;
+
 use super::compaction::{compact_fully, new_log};
 use super::transactions::{consume, write};
 use super::*;
+use crate::CopySource;
 
 /// The files of `second`, and those of `first` that it lacks.
 fn overlay(first: &SimDisk, second: &SimDisk) -> SimDisk {
@@ -250,6 +254,97 @@ fn the_aborts_and_producers_of_replaced_records_are_not_believed() {
     let (mut log, _) = open(&copy, opening);
     truncate(&copy, &mut log, 4);
     assert_eq!(consume(&log, 1).unwrap(), [0, 1, 3]);
+}
+
+/// Replaces the log with what a new replica fetches from `start` on, when the leader's compaction has left
+/// only the batches at the offsets `kept`.
+fn fetch_again(disk: &SimDisk, log: &mut Log, start: i64, kept: &[i64]) {
+    let batches = read_all(log).into_iter().map(|bytes| Batch::from_leader(bytes).unwrap());
+    let batches = Vec::from_iter(batches.filter(|batch| kept.contains(&batch.header().base_offset.0)));
+    let high_watermark = log.end_offset();
+    log.truncate_fully_at(Offset(start), now()).unwrap().removal.run(disk).unwrap();
+    log.append_fetched(&batches, high_watermark, now()).unwrap();
+}
+
+#[test]
+fn an_abort_whose_marker_has_expired_hides_no_records() {
+    for last in ["0e", "| 0e"] {
+        let (disk, mut log) = new_log();
+        write(&mut log, "1a 1+ 1b 1- 1c 1+ 1d 1-").unwrap();
+        log.sync().unwrap();
+        let first_pass = disk.copy();
+
+        // The second ABORT marker is left, but needs no entry.
+        fetch_again(&disk, &mut log, 0, &[0, 1, 4, 5, 7]);
+        write(&mut log, last).unwrap();
+        assert_eq!(consume(&log, 10_000).unwrap(), [0, 4, 8]);
+        let opening = close(log);
+
+        for clean in [true, false] {
+            let (log, _) = open(&overlay(&first_pass, &disk), Opening { clean, ..opening });
+            assert_eq!(consume(&log, 10_000).unwrap(), [0, 4, 8]);
+        }
+    }
+}
+
+#[test]
+fn an_abort_is_kept_exactly_as_long_as_it_has_a_record() {
+    for (start, kept) in [(0, &[2, 3, 4][..]), (0, &[1, 2, 3, 4]), (2, &[2, 3, 4]), (1, &[1, 2, 3, 4])] {
+        let (disk, mut log) = new_log();
+        write(&mut log, "1a 1b 2c 1- 2+").unwrap();
+        log.sync().unwrap();
+        let first_pass = disk.copy();
+        fetch_again(&disk, &mut log, start, kept);
+        let opening = close(log);
+
+        let (log, _) = open(&overlay(&first_pass, &disk), opening);
+        assert_eq!((consume(&log, 1).unwrap(), log.shows_aborts()), (vec![2], kept.contains(&1)));
+    }
+}
+
+#[test]
+fn a_snapshot_at_the_start_of_a_log_that_was_fetched_again_opens_no_transaction() {
+    let (disk, mut log) = new_log();
+    write(&mut log, "1a | 1- 0b").unwrap();
+    let first_pass = disk.copy();
+    fetch_again(&disk, &mut log, 1, &[2]);
+    check(&first_pass, &disk, log);
+}
+
+#[test]
+fn an_index_is_not_rebuilt_from_the_snapshot_of_replaced_records() {
+    let (disk, mut log) = new_log();
+    write(&mut log, "0a").unwrap();
+    let opening = close(log);
+    let first_pass = disk.copy();
+
+    let (mut log, _) = open(&disk, opening);
+    truncate(&disk, &mut log, 0);
+    write(&mut log, "1a 1b | 1- 0c |").unwrap();
+    let opening = close(log);
+
+    // The leftover at offset 1 is the next snapshot below the lost one.
+    let copy = overlay(&first_pass, &disk);
+    for lost in [files(&copy, ".txncrc"), files(&copy, "02.snapshot")].concat() {
+        copy.remove_file(&lost).unwrap();
+    }
+    assert_eq!(consume(&open(&copy, opening).0, 1).unwrap(), [3]);
+}
+
+#[test]
+fn the_source_of_a_copy_is_unknown_if_an_earlier_one_is_left_over() {
+    let from = |broker| Some(CopySource::Leader { broker: BrokerId(broker), epoch: LeaderEpoch(4) });
+    let (disk, mut log) = new_log();
+    log.set_copy_source(from(1)).unwrap();
+    let first_pass = disk.copy();
+    log.set_copy_source(from(2)).unwrap();
+    assert_eq!(open(&disk.copy(), unclean(0)).0.copy_source(), from(2));
+
+    let copy = overlay(&first_pass, &disk);
+    let (mut log, _) = open(&copy, unclean(0));
+    assert_eq!(log.copy_source(), Some(CopySource::Unknown));
+    log.set_copy_source(None).unwrap();
+    assert!(files(&copy, "copied-from").is_empty());
 }
 
 #[test]
