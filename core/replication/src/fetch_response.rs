@@ -12,6 +12,7 @@ use minikafka_model::batch::{Batch, BatchHeader, Replicated, split_batches};
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, seeded_bug};
 use minikafka_storage::{LogError, Reach};
 
+use crate::compacted_copy::skips_records;
 use crate::effect::Effect;
 use crate::event::ReplicaEvent;
 use crate::follower::{FetchResponse, FetchState, Fetched, Follower, Next, Phase, Received};
@@ -101,14 +102,11 @@ impl Follower {
             out.push(Effect::Emit(event));
         }
 
-        // This log may be far behind: it is an older copy, such as a restored backup, or is left over from an
-        // earlier assignment of the partition. If the leader has compacted the records that follow it, the
-        // tombstones and transaction markers for this log's records may be gone. The log is then discarded
-        // and fetched again.
-        let is_old = replica.predates_assignment || replica.is_older_copy;
-        seeded_bug!(replica.config, OlderCopyContinuedOverGap => let is_old = replica.predates_assignment);
-        if is_old && skips_records(replica.log.end_offset(), &batches) {
-            replica.discard_old_log(log_start, now.wall, out)?;
+        if replica.log.end_offset() < high_watermark {
+            replica.continue_copy(self.leader.expect("a leader has responded"))?;
+        }
+        if replica.may_miss_markers() && skips_records(replica.log.end_offset(), &batches) {
+            replica.start_copy_again(log_start, now.wall, out)?;
             return Ok(self.fetch_again(replica));
         }
 
@@ -209,6 +207,9 @@ impl Follower {
         let committed = received.high_watermark.min(replica.log.end_offset());
         replica.high_watermark = replica.high_watermark.max(committed);
         replica.log.forget_stable_transactions(replica.high_watermark);
+        if replica.log.end_offset() >= received.high_watermark {
+            replica.finish_copy()?;
+        }
 
         let log_start = received.log_start.min(replica.high_watermark);
         if log_start > replica.log.start_offset() {
@@ -325,23 +326,4 @@ fn check_epoch(batch: &BatchHeader, last: Option<LeaderEpoch>, current: LeaderEp
         }
         Some(_) => Ok(()),
     }
-}
-
-/// Whether compaction has removed records from batches that are to be appended at `end`.
-pub(crate) fn skips_records<'a>(
-    mut end: Offset,
-    batches: impl IntoIterator<Item = &'a Batch<Replicated>>,
-) -> bool {
-    for batch in batches {
-        let header = batch.header();
-        let has_gap_before = header.base_offset > end;
-        // A batch without gaps has `last_offset_delta + 1` records.
-        let has_gap_inside = header.count <= header.last_offset_delta;
-        end = header.next_offset();
-
-        if has_gap_before || has_gap_inside {
-            return true;
-        }
-    }
-    false
 }

@@ -44,6 +44,9 @@
 mod absent_brokers;
 mod available;
 mod batch_cache;
+mod compacted_copy;
+#[cfg(test)]
+mod compacted_copy_tests;
 mod config;
 mod consumer;
 mod damage;

@@ -332,11 +332,15 @@ impl ReplicaState {
             self.predates_assignment = true;
         }
 
+        let is_first_metadata = self.partition_epoch.is_none();
         self.partition_epoch = Some(metadata.partition_epoch);
         self.replicas.clone_from(&metadata.replicas);
         self.needed_by_reassignment.clone_from(&metadata.needed_by_reassignment);
         self.all_in_sync = metadata.replicas.iter().all(|id| metadata.isr.contains(id));
         self.in_isr = metadata.isr.contains(&self.broker_id);
         self.clear_doubts_if_in_sync();
+        if is_first_metadata {
+            self.distrust_copy_without_source(is_being_added);
+        }
     }
 }

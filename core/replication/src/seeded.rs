@@ -98,6 +98,8 @@ pub enum SeededBug {
     FirstReturnedDirectoryTakesOver,
     /// A leader that has waited for several directories goes on without the last, whatever the minimum ISR.
     LastNewLogTakenForReplacedDisk,
+    /// A copy that one leader has begun is continued with the compacted records of another.
+    CopyContinuedFromAnotherLeader,
 }
 
 impl SeededBug {

@@ -13,8 +13,8 @@ use minikafka_model::batch::{Batch, split_batches};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 use minikafka_storage::LogError;
 
+use crate::compacted_copy::skips_records;
 use crate::effect::Effect;
-use crate::fetch_response::skips_records;
 use crate::replica::Replica;
 use crate::state::ReplicaState;
 
@@ -59,6 +59,10 @@ impl Replica {
             replica.fetch_generation += 1;
             out.push(Effect::AskChanged);
 
+            // The batches stand in for those that the leader cannot read, so the log remains a copy of its.
+            if let Some(leader) = follower.leader {
+                replica.continue_copy(leader)?;
+            }
             replica.append_set_aside(now, read, out)
         });
         grown == Some(true)

@@ -60,6 +60,9 @@ pub(crate) struct ReplicaState {
     pub(crate) set_aside: Option<(LeaderEpoch, Offset)>,
     /// Whether the log may date from before this replica was removed from the partition and added again.
     pub(crate) predates_assignment: bool,
+    /// Whether the log that was found at start-up counts as a copy from an unknown source, whatever its
+    /// directory says (`compacted_copy.rs`). The first fetch response stores that.
+    pub(crate) has_unknown_source: bool,
     /// Whether the replica is known to have stayed assigned while its broker was down.
     /// See [`Replica::mark_assignment_unbroken`](crate::Replica::mark_assignment_unbroken).
     pub(crate) starts_assigned: bool,
@@ -124,6 +127,7 @@ impl ReplicaState {
             damage: None,
             set_aside: None,
             predates_assignment: false,
+            has_unknown_source: false,
             starts_assigned: false,
             is_older_copy: false,
             superseded: None,

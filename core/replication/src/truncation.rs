@@ -226,26 +226,6 @@ impl ReplicaState {
         self.truncate_fully_at(new_start, now, out)
     }
 
-    /// Empties a log that is an older copy or is left from an earlier assignment, when the leader has
-    /// compacted the records that follow it.
-    ///
-    /// Compaction keeps transaction markers only until the assigned replicas have them. If this log were
-    /// continued, one of its open transactions might never get its marker, and one of its keys might miss its
-    /// tombstone. A log that the leader can continue without a gap is kept, as in Kafka.
-    pub(crate) fn discard_old_log(
-        &mut self,
-        leader_start: Offset,
-        now: WallMs,
-        out: &mut Vec<Effect>,
-    ) -> Result<(), LogError> {
-        let old_end = self.log.end_offset();
-        self.truncate_fully_at(leader_start, now, out)?;
-        self.predates_assignment = false;
-        self.is_older_copy = false;
-        out.push(Effect::Emit(ReplicaEvent::StartedAnew { from: old_end, at: leader_start }));
-        Ok(())
-    }
-
     /// Removes every record. The log start, the high watermark and the log end are then all
     /// `new_start`.
     pub(crate) fn truncate_fully_at(

@@ -389,8 +389,12 @@ impl<H: Clone> LogManager<H> {
     /// Wraps a log in a replica that has no role yet, and passes the log's provenance on to that replica.
     fn online_replica(&self, plan: &OpenPlan, provenance: LogProvenance, log: Log) -> Replica {
         let config = plan.settings.replica.clone();
+        let is_shortened = log.end_offset() < plan.committed;
         let mut replica = Replica::new(plan.at, self.config.broker, log, provenance.high_watermark, config);
 
+        if is_shortened {
+            replica.mark_shortened();
+        }
         if provenance.is_older_copy {
             replica.mark_older_copy();
         }

@@ -1,5 +1,6 @@
 //! Tests of the simulator, in one binary.
 
+mod compacted_copies;
 mod former_directories;
 mod ordinary_procedures;
 mod restores;

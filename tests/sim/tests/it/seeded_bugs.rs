@@ -178,6 +178,14 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         ),
         (Replication::OlderCopyContinuedOverGap, restores::restore_after_a_tombstone_expired(), REVIVAL),
         (
+            Replication::CopyContinuedFromAnotherLeader,
+            crate::compacted_copies::copy_from_two_leaders(
+                crate::compacted_copies::Cause::ReplacedDisk,
+                false,
+            ),
+            "a deleted key is back|the key is deleted",
+        ),
+        (
             Replication::LaggingFollowerResetsConsumer,
             restores::consumer_ahead_of_a_follower(),
             "leave the valid offset",
