@@ -35,9 +35,9 @@ RELEASES = {
     "release-0.5.0": 9,
     "release-0.6.0": 10,
 }
-ARCHIVES = {f"format-{version}": version for version in range(1, 12)} | RELEASES
+ARCHIVES = {f"format-{version}": version for version in range(1, 13)} | RELEASES
 # The oldest and the newest data. The other archives are slow tests.
-IN_THE_GATE = {"format-1-killed", "format-11-killed", "release-0.6.0-stopped", "release-0.6.0-killed"}
+IN_THE_GATE = {"format-1-killed", "format-12-killed", "release-0.6.0-stopped", "release-0.6.0-killed"}
 
 
 def archives(names):
