@@ -6,5 +6,7 @@ use std::sync::Arc;
 use minikafka_node::RoleBinary;
 
 fn main() -> ExitCode {
-    RoleBinary::Broker.main(option_env!("MINIKAFKA_COMMIT"), |config| minikafka_broker::run(Arc::new(config)))
+    RoleBinary::Broker.main(option_env!("MINIKAFKA_COMMIT"), |config, shutdown| {
+        minikafka_broker::run(Arc::new(config), shutdown)
+    })
 }

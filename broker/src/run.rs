@@ -20,28 +20,21 @@ pub enum RunError {
     /// The broker failed while running.
     #[error("{0}")]
     Failed(String),
-    /// Signal handling could not be set up.
-    #[error("cannot set up signal handling: {0}")]
-    Signals(std::io::Error),
 }
 
-/// Runs a broker until SIGTERM or SIGINT triggers a controlled shutdown. A second signal exits immediately.
-/// The caller sets up logging.
+/// Runs a broker until `shutdown` is requested, and then performs a controlled shutdown. The caller sets up
+/// logging and signal handling.
 ///
 /// # Errors
 /// Returns an error if the broker cannot start or fails while running.
-pub fn run(config: Arc<Resolved>) -> Result<(), RunError> {
+pub fn run(config: Arc<Resolved>, shutdown: &Shutdown) -> Result<(), RunError> {
     let settings = BrokerSettings::from_config(config)?;
     let id = settings.id;
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(RunError::Signals)?;
-    let shutdown = Shutdown::new();
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(StartError::System)?;
     let broker = Broker::start(settings)?;
 
-    let failed = runtime.block_on(async {
-        tokio::spawn(shutdown.clone().watch_signals());
-        serve(&broker, id.0, &shutdown).await
-    });
+    let failed = runtime.block_on(serve(&broker, id.0, shutdown));
     broker.stop();
 
     match failed {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use minikafka_broker::{Broker, BrokerSettings};
 use minikafka_command::{Failure, Outcome};
-use minikafka_controller::{Controller, ControllerSettings};
+use minikafka_controller::{Controller, ControllerSettings, StartError};
 use minikafka_model::config::Resolved;
 use minikafka_node::{
     DiagnosticFuture, DiagnosticQuery, DirLock, EventOrder, Faults, HttpHandler, HttpThread, ReadyFile,
@@ -17,13 +17,12 @@ use minikafka_node::{
 };
 use serde_json::{Value, json};
 
-/// Runs a combined node until SIGTERM or SIGINT, or until the broker or the controller fails.
-pub(crate) fn run(config: Resolved) -> Outcome {
+/// Runs a combined node until `shutdown` is requested, or until the broker or the controller fails.
+pub(crate) fn run(config: Resolved, shutdown: &Shutdown) -> Outcome {
     let config = Arc::new(config);
     let mut broker = BrokerSettings::from_config(Arc::clone(&config)).map_err(Failure::error)?;
     let mut controller = ControllerSettings::of(&config).map_err(Failure::error)?;
     let access = minikafka_node::http_access(&config).map_err(Failure::error)?;
-    let shutdown = Shutdown::new();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
 
@@ -45,7 +44,10 @@ pub(crate) fn run(config: Resolved) -> Outcome {
     let id = broker.id.0;
     let with_faults = broker.faults;
 
-    let controller = Controller::start(&controller).map_err(Failure::error)?;
+    let controller = match Controller::start_until(&controller, shutdown) {
+        Err(StartError::Interrupted) => return Ok(()),
+        started => started.map_err(Failure::error)?,
+    };
     let broker = match Broker::start(broker) {
         Ok(broker) => broker,
         Err(error) => {
@@ -70,10 +72,7 @@ pub(crate) fn run(config: Resolved) -> Outcome {
 
     let written = ready_file.map_or(Ok(()), |path| node.write_ready_file(id, http_thread.as_ref(), &path));
     let failed = match written {
-        Ok(()) => runtime.block_on(async {
-            tokio::spawn(shutdown.clone().watch_signals());
-            node.serve(id, &shutdown).await
-        }),
+        Ok(()) => runtime.block_on(node.serve(id, shutdown)),
         Err(error) => Some(error),
     };
 

@@ -80,6 +80,9 @@ pub enum StartError {
     /// An operating system call has failed, for example for lack of threads, files or sockets.
     #[error("the controller cannot start: {0}")]
     System(#[from] io::Error),
+    /// A shutdown has ended the wait of [`Controller::start_until`].
+    #[error("the controller was stopped while it waited for space or file descriptors")]
+    Interrupted,
 }
 
 /// Where a controller listens.
@@ -124,6 +127,14 @@ impl Controller {
     /// # Errors
     /// See [`StartError`].
     pub fn start(settings: &ControllerSettings) -> Result<Controller, StartError> {
+        Controller::start_until(settings, &Shutdown::new())
+    }
+
+    /// Like [`Controller::start`], but waits for space only until `shutdown` is requested.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn start_until(settings: &ControllerSettings, shutdown: &Shutdown) -> Result<Controller, StartError> {
         platform::raise_open_file_limit();
         let panics = PanicScope::current_or_new();
         let _entered = panics.enter();
@@ -131,7 +142,7 @@ impl Controller {
         let clock = Clock::new();
         let security = load_security(settings)?;
         let lock = directory::lock(settings)?;
-        let mut engine = open_engine(settings, &clock)?;
+        let mut engine = open_engine(settings, &clock, shutdown)?;
         engine.set_configured_endpoints(settings.voters.clone());
         let shared = Arc::new(build_shared_state(settings, &security, clock, &engine)?);
         for warning in settings.warnings(&shared.addresses.stored_voters()) {
@@ -344,8 +355,12 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
     NodeSecurity::load(config).map_err(|error| StartError::Bind(error.to_string()))
 }
 
-/// Opens the metadata directory. Retries indefinitely while there is no disk space or no file descriptor.
-fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
+/// Opens the metadata directory. Retries until `shutdown` while there is no disk space or no file descriptor.
+fn open_engine(
+    settings: &ControllerSettings,
+    clock: &Clock,
+    shutdown: &Shutdown,
+) -> Result<Engine<Reply>, StartError> {
     let disk: Arc<dyn Disk> = if settings.faults {
         // The I/O monitor is here only to inject disk hangs, so its timeout and the cache's size are
         // unlimited.
@@ -364,6 +379,9 @@ fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Re
                 if !has_warned {
                     has_warned = true;
                     tracing::warn!("controller {} waits for space or file descriptors: {error}", settings.id);
+                }
+                if shutdown.requested() {
+                    return Err(StartError::Interrupted);
                 }
                 std::thread::sleep(OPEN_BACKOFF);
             }

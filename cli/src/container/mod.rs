@@ -13,6 +13,7 @@ mod program;
 mod role;
 mod secret_files;
 mod settings;
+mod signals;
 mod sources;
 mod variables;
 pub(crate) mod web_ui;
@@ -25,7 +26,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use minikafka_cluster::{Http, Signal};
+use minikafka_cluster::Http;
 use minikafka_command::{Failure, Outcome, errln, read_text};
 use minikafka_lab::view;
 use minikafka_lab_engine::{Agent, Supervisor, serve_agent};
@@ -33,13 +34,13 @@ use minikafka_model::config::{Resolved, broker_key, check_pem_value, is_secret, 
 use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Container;
 use process::NodeProcess;
 use program::Program;
 use role::Role;
 use settings::Settings;
+use signals::Signals;
 
 /// Where Apache's image looks for a mounted configuration.
 const MOUNTED: &str = "/mnt/shared/config";
@@ -49,17 +50,19 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     let env: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    let (file_name, file) = read_mounted_config(args.config.as_deref())?.unzip();
-    let settings =
-        settings::complete(&env, file.as_deref(), &host_name(), Path::new("/")).map_err(Failure::usage)?;
-    for warning in &settings.warnings {
-        errln!("WARN {warning}");
-    }
     if args.print {
+        let (settings, _) = load_settings(args, &env)?;
         let text = without_secrets(&settings.properties)?;
         return io::stdout().write_all(text.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
 
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
+    // The handlers come first, because the kernel drops a signal for which process 1 has none. `docker stop`
+    // would then kill the node after its timeout.
+    let signals = runtime.block_on(async { Signals::install() }).map_err(Failure::error)?;
+
+    let (settings, file_name) = load_settings(args, &env)?;
     write_client_files(&settings.client_properties);
     let lab_server = args.lab.as_ref().filter(|address| !address.is_empty());
     let lab = lab_server.and_then(|address| LabLink::new(address, &settings, &env));
@@ -72,12 +75,21 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
 
     let program = Program::for_role(settings.role).map_err(Failure::error)?;
     let node = NodeProcess::new(program, settings, file_name.unwrap_or_default());
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    let code = runtime.block_on(supervise(node, lab));
+    let code = runtime.block_on(supervise(node, lab, signals));
     // Dropping the runtime would wait for the lab agent, which may be blocked in a DNS lookup.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
+}
+
+/// Derives the settings and prints their warnings. Also returns the name of the mounted file, if there is one.
+fn load_settings(args: &Container, env: &BTreeMap<String, String>) -> Outcome<(Settings, Option<String>)> {
+    let (file_name, file) = read_mounted_config(args.config.as_deref())?.unzip();
+    let settings =
+        settings::complete(env, file.as_deref(), &host_name(), Path::new("/")).map_err(Failure::usage)?;
+    for warning in &settings.warnings {
+        errln!("WARN {warning}");
+    }
+    Ok((settings, file_name))
 }
 
 /// Returns the configuration as the node will load it, with the values of config providers. Returns `None` if
@@ -165,14 +177,7 @@ impl LabLink {
 }
 
 /// Starts the node, forwards signals to it and reaps children. Returns the container's exit code.
-async fn supervise(node: NodeProcess, lab: Option<LabLink>) -> io::Result<u8> {
-    // Signal handlers are installed before the child starts, so that no signal is lost.
-    let mut child_exited = signal(SignalKind::child())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hang_up = signal(SignalKind::hangup())?;
-    let mut quit = signal(SignalKind::quit())?;
-
+async fn supervise(node: NodeProcess, lab: Option<LabLink>, mut signals: Signals) -> io::Result<u8> {
     let node = Arc::new(node);
     node.start()?;
     let agent = lab.map(|LabLink { server, id, role, http }| {
@@ -186,13 +191,7 @@ async fn supervise(node: NodeProcess, lab: Option<LabLink>) -> io::Result<u8> {
         if let Some(code) = node.exit_code() {
             return Ok(code);
         }
-        let received = tokio::select! {
-            _ = child_exited.recv() => continue,
-            _ = terminate.recv() => Signal::TERM,
-            _ = interrupt.recv() => Signal::INT,
-            _ = hang_up.recv() => Signal::HUP,
-            _ = quit.recv() => Signal::QUIT,
-        };
+        let Some(received) = signals.next_to_forward().await else { continue };
         if let Some(agent) = &agent {
             agent.close().await;
         }

@@ -75,6 +75,11 @@ impl NodeProcess {
             return None;
         }
         let status = state.exit?;
+
+        // A node handles these signals before it touches a file. If one kills it, it had nothing to close.
+        if [Signal::TERM, Signal::INT].iter().any(|signal| status.signal() == Some(signal.as_raw())) {
+            return Some(0);
+        }
         let code = status.code().or(status.signal().map(|signal| 128 + signal));
         Some(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
     }

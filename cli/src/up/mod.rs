@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use minikafka_cluster::{
     Environment, ExternalHost, FAST_QUORUM_TIMERS, FAST_TIMERS, Launch, NodeSettings, Ports, Security, Shape,
-    recorded_shape,
+    StopSignals, recorded_shape,
 };
 use minikafka_command::{Failure, Outcome, errln};
 
@@ -37,6 +37,11 @@ fn fast_settings() -> Vec<(String, String)> {
 /// Runs a cluster until a signal stops it.
 pub(crate) fn run(args: &Up) -> Outcome {
     let started = Instant::now();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
+    // The handlers come first, so that no signal kills this process while it writes the cluster's files.
+    let signals = runtime.block_on(async { StopSignals::install() })?;
+
     let shape = resolved_shape(args)?;
     // Check the schemas now. The web UI reads them later, when a mistake could no longer fail the command.
     args.schemas.codec()?;
@@ -75,9 +80,7 @@ pub(crate) fn run(args: &Up) -> Outcome {
         errln!("warning: whoever can reach {reach} can read and change the cluster; --secure prevents that");
     }
 
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    runtime.block_on(supervise::run(&cluster, args, started))
+    runtime.block_on(supervise::run(&cluster, args, signals, started))
 }
 
 /// Returns the settings for all nodes, and those of `-X ID:KEY=VALUE` for single nodes.

@@ -16,8 +16,12 @@ use crate::shell::quoted;
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the cluster until a stop signal arrives. If the start fails, the other nodes are stopped again.
-pub(super) async fn run(cluster: &LaunchedCluster, args: &Up, started: Instant) -> Outcome {
-    let mut signals = StopSignals::install()?;
+pub(super) async fn run(
+    cluster: &LaunchedCluster,
+    args: &Up,
+    mut signals: StopSignals,
+    started: Instant,
+) -> Outcome {
     let ui = web::start(cluster, args)?;
     // A secured cluster's address is printed without its key, because the output may end up in a log.
     let url = if cluster.has_http_token() { ui.public_url() } else { ui.url() };

@@ -10,6 +10,7 @@ use minikafka_model::config::{Resolved, Roles};
 use minikafka_model::text::printable;
 
 use crate::platform::raise_malloc_thresholds;
+use crate::shutdown::Shutdown;
 use crate::startup::{NodeArguments, NodeError, OnWrongRole, run_node};
 use crate::version::print_version_or_help;
 
@@ -62,7 +63,7 @@ impl RoleBinary {
     pub fn main<E: Display>(
         self,
         commit: Option<&str>,
-        run: impl FnOnce(Resolved) -> Result<(), E>,
+        run: impl FnOnce(Resolved, &Shutdown) -> Result<(), E>,
     ) -> ExitCode {
         raise_malloc_thresholds();
         if print_version_or_help(self.name(), commit, &format!("{}\n\n{HELP}", self.usage())) {
@@ -83,7 +84,9 @@ impl RoleBinary {
         match run_node(&arguments, self.roles(), on_wrong_role, run) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error @ NodeError::Config(_)) => fail(bad_config_code, error),
-            Err(error @ (NodeError::Supervisor(_) | NodeError::Failed(_))) => fail(EXIT_FAILURE, error),
+            Err(error @ (NodeError::Supervisor(_) | NodeError::Signals(_) | NodeError::Failed(_))) => {
+                fail(EXIT_FAILURE, error)
+            }
         }
     }
 

@@ -1,7 +1,11 @@
 //! Handles SIGTERM and SIGINT. The first signal starts a graceful shutdown; the second exits immediately.
 
-use tokio::signal::unix::{SignalKind, signal};
+use std::io;
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+
+use crate::threads::spawn_named;
 
 /// A request to stop that every part of a process can wait for.
 #[derive(Debug, Clone, Default)]
@@ -30,17 +34,30 @@ impl Shutdown {
         self.token.cancelled().await;
     }
 
-    /// Handles SIGTERM and SIGINT. A signal requests shutdown. If shutdown was already requested, the process
-    /// exits with 128 plus the signal number.
+    /// Returns a handle that SIGTERM and SIGINT request from now on. A second signal exits the process with
+    /// 128 plus the signal number.
     ///
-    /// # Errors
-    /// The signal handlers cannot be installed.
-    pub async fn watch_signals(self) -> std::io::Result<()> {
-        let mut term = signal(SignalKind::terminate())?;
-        let mut int = signal(SignalKind::interrupt())?;
+    /// The signals have a thread of their own, because a node's main thread waits for the disk while it
+    /// starts and stops.
+    pub(crate) fn on_signal() -> io::Result<Shutdown> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+        let entered = runtime.enter();
+        let terminate = signal(SignalKind::terminate())?;
+        let interrupt = signal(SignalKind::interrupt())?;
+        drop(entered);
+
+        let shutdown = Shutdown::new();
+        let watching = shutdown.clone().watch_signals(terminate, interrupt);
+        spawn_named("signals", move || runtime.block_on(watching))?;
+        Ok(shutdown)
+    }
+
+    async fn watch_signals(self, mut terminate: Signal, mut interrupt: Signal) {
         loop {
-            let (name, code) =
-                tokio::select! { _ = term.recv() => ("SIGTERM", 143), _ = int.recv() => ("SIGINT", 130) };
+            let (name, code) = tokio::select! {
+                _ = terminate.recv() => ("SIGTERM", 143),
+                _ = interrupt.recv() => ("SIGINT", 130),
+            };
             if self.requested() {
                 tracing::warn!("second {name}: exiting immediately");
                 crate::log_output::flush_log_briefly();
@@ -56,17 +73,14 @@ impl Shutdown {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_signal_requests_shutdown() {
-        let shutdown = Shutdown::new();
-        let watching = tokio::spawn(shutdown.clone().watch_signals());
-        // The handlers are in place once the task has run up to its first wait.
-        tokio::task::yield_now().await;
+    #[test]
+    fn a_signal_requests_shutdown_while_the_calling_thread_is_busy() {
+        let shutdown = Shutdown::on_signal().expect("the handlers are installed");
         assert!(!shutdown.requested());
         rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
             .expect("sent to itself");
-        shutdown.wait().await;
-        assert!(!watching.is_finished(), "it waits for a second signal");
-        watching.abort();
+        while !shutdown.requested() {
+            std::thread::yield_now();
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! What every node's process does before its broker or controller starts, and after it has failed.
 //!
 //! `minikafka-broker`, `minikafka-controller` and `minikafka broker|controller|node` all call [`run_node`],
-//! so they load the same settings and log the same lines.
+//! so they load the same settings, handle the same signals and log the same lines.
 
 use std::fmt::Display;
 use std::io;
@@ -18,6 +18,7 @@ use crate::log_rotation::ROTATED_LOG_VARIABLE;
 use crate::panics::exit_on_panic;
 use crate::platform::{end_with_parent, start_malloc_trimmer};
 use crate::security::protect_files;
+use crate::shutdown::Shutdown;
 use crate::telemetry::{LogFormat, init_telemetry};
 use crate::version::IS_UNOPTIMISED;
 
@@ -53,6 +54,9 @@ pub enum NodeError {
     /// The process could not be tied to its supervisor, which has usually exited.
     #[error(transparent)]
     Supervisor(io::Error),
+    /// The process has no thread or file descriptor for its signal handlers.
+    #[error("cannot set up signal handling: {0}")]
+    Signals(io::Error),
     /// The configuration is invalid. The problems after the first are indented to line up behind `error: `.
     #[error("{}", .0.0.join("\n       "))]
     Config(ConfigProblems),
@@ -61,7 +65,8 @@ pub enum NodeError {
     Failed(String),
 }
 
-/// Starts the process, and calls `run` with its configuration. `roles` are the roles that `run` performs.
+/// Starts the process, and calls `run` with its configuration and the shutdown that SIGTERM or SIGINT
+/// requests. `roles` are the roles that `run` performs.
 ///
 /// # Errors
 /// The supervisor has exited, the configuration is invalid, or `run` fails. The caller prints the error.
@@ -69,12 +74,18 @@ pub fn run_node<E: Display>(
     arguments: &NodeArguments,
     roles: Roles,
     on_wrong_role: OnWrongRole,
-    run: impl FnOnce(Resolved) -> Result<(), E>,
+    run: impl FnOnce(Resolved, &Shutdown) -> Result<(), E>,
 ) -> Result<(), NodeError> {
+    start_malloc_trimmer();
+    exit_on_panic();
+    // The handlers come before any file. Opening a log directory removes its clean-shutdown marker, so a
+    // signal that killed the process after that would cost a recovery of every log.
+    let shutdown = Shutdown::on_signal().map_err(NodeError::Signals)?;
+
     let config = start_process(arguments, roles, on_wrong_role)?;
     let format = log_format(&config);
 
-    let outcome = run(config).map_err(|error| NodeError::Failed(format!("{error:#}")));
+    let outcome = run(config, &shutdown).map_err(|error| NodeError::Failed(format!("{error:#}")));
     // The caller prints the error as plain text, which a collector of JSON logs would miss. So also log it.
     if let (Err(error), LogFormat::Json) = (&outcome, format) {
         tracing::error!("{error}");
@@ -89,8 +100,6 @@ fn start_process(
     roles: Roles,
     on_wrong_role: OnWrongRole,
 ) -> Result<Resolved, NodeError> {
-    start_malloc_trimmer();
-    exit_on_panic();
     if let Some(supervisor) = arguments.supervisor {
         end_with_parent(supervisor).map_err(NodeError::Supervisor)?;
     }
