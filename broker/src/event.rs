@@ -70,7 +70,9 @@ impl Event {
                         | LogEvent::OutdatedDirectory { .. }
                         | LogEvent::RepairAbandoned { .. }
                 ) | Event::Broker(BrokerEvent::Node(
-                    NodeEvent::DiskHung { .. } | NodeEvent::TopicCreationRefused { .. }
+                    NodeEvent::DiskHung { .. }
+                        | NodeEvent::LogDirectoryOffline { .. }
+                        | NodeEvent::TopicCreationRefused { .. }
                 ))
             )
     }

@@ -138,7 +138,7 @@ impl Runtime for ReplicaManager {
             let reason = format!("its log directory failed: {reason}");
             self.deliver(&hosted, |replica, out| replica.fail(reason, Reach::Replica, out));
         }
-        self.directory_failed.notify_one();
+        self.directory_failure.send_replace(Some(reason.to_owned()));
     }
 
     /// Maps `items` on up to `threads` threads. The results keep the order of the items.

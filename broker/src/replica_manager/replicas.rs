@@ -13,7 +13,7 @@ use minikafka_node::{Clock, Shutdown};
 use minikafka_replication::{Effect, Replica, StragglerTally};
 use minikafka_storage::Log;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep_until;
 
 use super::fetcher_updates::FetcherUpdates;
@@ -63,7 +63,8 @@ pub(crate) struct ReplicaManager {
     pub(super) maintenance_due: Notify,
     /// Wakes the task that starts the threads for background syncs and unlinks.
     pub(crate) disk_work_due: Notify,
-    pub(super) directory_failed: Notify,
+    /// The error with which the log directory has failed.
+    pub(super) directory_failure: watch::Sender<Option<String>>,
     /// Wakes the writes that wait for an epoch checkpoint.
     pub(super) epochs_written: Notify,
     timers: Timers,
@@ -101,7 +102,7 @@ impl ReplicaManager {
             flushes: FlushQueue::default(),
             maintenance_due: Notify::new(),
             disk_work_due: Notify::new(),
-            directory_failed: Notify::new(),
+            directory_failure: watch::Sender::new(None),
             epochs_written: Notify::new(),
             timers: Timers::default(),
         })
@@ -122,9 +123,11 @@ impl ReplicaManager {
         self.maintenance_due.notified().await;
     }
 
-    /// Completes when the log directory has failed.
-    pub(crate) async fn wait_for_directory_failure(&self) {
-        self.directory_failed.notified().await;
+    /// Completes when the log directory has failed, and returns the error.
+    pub(crate) async fn wait_for_directory_failure(&self) -> String {
+        let mut receiver = self.directory_failure.subscribe();
+        let failure = receiver.wait_for(Option::is_some).await;
+        failure.ok().and_then(|error| error.clone()).expect("the sender lives as long as this call")
     }
 
     /// Applies an input to a replica, then performs its effects after releasing the lock.

@@ -262,8 +262,8 @@ impl Broker {
         tokio::select! {
             biased;
             panic = self.panics.wait() => panic,
-            () = self.replicas.wait_for_directory_failure() => {
-                "the log directory is offline and the broker has no other".to_owned()
+            error = self.replicas.wait_for_directory_failure() => {
+                format!("the log directory is offline and the broker has no other: {error}")
             }
             Ok(why) = broken.wait_for(Option::is_some) => why.clone().unwrap_or_default(),
             Ok(state) = listeners.wait_for(|state| matches!(state, ListenerState::Failed(_))) => {

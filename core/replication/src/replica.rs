@@ -227,7 +227,7 @@ impl Replica {
     /// (KAFKA-10778).
     pub fn fail(&mut self, reason: String, reach: Reach, out: &mut Vec<Effect>) {
         if let Some(Online { role, state }) = self.online_mut() {
-            state.log.fail();
+            state.log.fail(&reason);
             role.step_down(state, ProduceDone::Offline, out);
             out.push(Effect::Emit(ReplicaEvent::Offline { reason: reason.clone() }));
             out.push(Effect::LogFailed { error: reason.clone(), reach });

@@ -152,10 +152,12 @@ pub enum LogError {
         why: String,
     },
     /// An earlier write or sync failed; nothing more is done with this log.
-    #[error("the log in {} is offline after an earlier disk error", dir.display())]
+    #[error("the log in {} is offline after an earlier disk error: {cause}", dir.display())]
     Offline {
         /// Its directory.
         dir: PathBuf,
+        /// The earlier error. Another thread has received it, and may report it only after this one.
+        cause: String,
     },
 }
 

@@ -22,7 +22,7 @@ pub enum DirLockError {
         holder: Option<u32>,
     },
     /// An I/O operation failed.
-    #[error("{} cannot be locked: {source}", dir.display())]
+    #[error("cannot lock {}: {source}", dir.join(LOCK_FILE).display())]
     Failed {
         /// The directory.
         dir: PathBuf,

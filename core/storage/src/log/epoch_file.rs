@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Log;
+use super::failure::FirstFailure;
 use crate::checkpoint::{FileWrite, LEADER_EPOCH_CHECKPOINT, epochs_to_text};
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, Reach};
@@ -40,8 +41,8 @@ pub struct EpochCheckpoint {
     disk: Arc<dyn Disk>,
     dir: Arc<GuardedDir>,
     file: Arc<EpochFile>,
-    /// The log's flag, which takes it offline after a disk failure.
-    failed: Arc<std::sync::atomic::AtomicBool>,
+    /// Takes the log offline after a disk failure.
+    failure: FirstFailure,
     /// The version of the history that `write` holds.
     version: u64,
     write: FileWrite,
@@ -78,7 +79,7 @@ impl EpochCheckpoint {
         let outcome = outcome.map_err(|error| self.dir.classify(&*self.disk, error));
         match &outcome {
             Ok(()) => self.file.written.store(self.version, Ordering::Release),
-            Err(error) if error.reach() == Reach::Directory => self.failed.store(true, Ordering::Release),
+            Err(error) if error.reach() == Reach::Directory => self.failure.record(error),
             Err(_) => {}
         }
         outcome
@@ -92,7 +93,7 @@ impl Log {
             disk: Arc::clone(&self.disk),
             dir: Arc::clone(&self.dir),
             file: Arc::clone(&self.epoch_file),
-            failed: Arc::clone(&self.failed),
+            failure: self.failure.clone(),
             version: self.epoch_file.version.load(Ordering::Acquire),
             write: FileWrite {
                 path: epoch_path(&self.dir),

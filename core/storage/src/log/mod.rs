@@ -14,6 +14,7 @@ mod damaged;
 mod epoch_file;
 mod epoch_recovery;
 mod extent;
+mod failure;
 mod leftovers;
 mod open;
 mod opening;
@@ -59,7 +60,7 @@ pub use unconfirmed_tails::{ExpiredTails, TailExpiry};
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use minikafka_model::batch::{BatchHeader, ProducerStamp};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
@@ -74,6 +75,7 @@ use crate::segment::Segment;
 use crate::segment::tail::{PreparedSegment, SegmentPreparation, Tail};
 use epoch_file::EpochFile;
 use extent::{Cleaned, Extent};
+use failure::FirstFailure;
 
 /// The log of one replica.
 ///
@@ -121,7 +123,7 @@ pub struct Log {
     /// Counts truncations, for readers that work without the lock.
     generation: Arc<AtomicU64>,
     /// Set by the first failed write or sync, after which the log rejects further operations.
-    failed: Arc<AtomicBool>,
+    failure: FirstFailure,
     /// Goes up when files are created or renamed, which only a sync of the directory makes durable.
     names_changed: u64,
     /// The value of `names_changed` that the last sync of the directory covered.
@@ -287,15 +289,12 @@ impl Log {
     }
 
     /// Stops all further writing, after an error whose reach is the directory.
-    pub fn fail(&self) {
-        self.failed.store(true, Ordering::Release);
+    pub fn fail(&self, cause: &str) {
+        self.failure.record(cause);
     }
 
     fn check_online(&self) -> Result<(), LogError> {
-        if self.failed.load(Ordering::Acquire) {
-            return Err(LogError::Offline { dir: self.dir.to_path_buf() });
-        }
-        Ok(())
+        self.failure.check(&self.dir)
     }
 
     /// Asserts that neither the log start nor the recovery point lies above the log end. Opening a log
@@ -321,8 +320,10 @@ impl Log {
         }
 
         let outcome = work(self).map_err(|error| self.dir.classify(&*self.disk, error));
-        if outcome.as_ref().is_err_and(|error| error.reach() == Reach::Directory) {
-            self.fail();
+        if let Err(error) = &outcome
+            && error.reach() == Reach::Directory
+        {
+            self.failure.record(error);
         }
         if outcome.is_ok() {
             self.assert_offset_order();

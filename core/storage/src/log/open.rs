@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use minikafka_model::{Offset, WallMs};
 
 use super::epoch_file::create_if_missing;
 use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
+use super::failure::FirstFailure;
 use super::leftovers::{Listing, StaleFiles};
 use super::opening::{LogFiles, Opening};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
@@ -184,7 +185,7 @@ impl Log {
             unsynced_markers: Vec::new(),
             transactions_lost: None,
             generation: Arc::new(AtomicU64::new(0)),
-            failed: Arc::new(AtomicBool::new(false)),
+            failure: FirstFailure::default(),
             names_changed: 0,
             names_durable: 0,
             unsynced_records: 0,

@@ -111,8 +111,8 @@ pub(super) fn retire_keeping(
 
     if error.is_resource_exhaustion() {
         for (path, to) in renamed.iter().rev() {
-            if disk.rename(to, path).is_err() {
-                return Err(LogError::Offline { dir: dir.to_path_buf() });
+            if let Err(error) = disk.rename(to, path).at(DiskOp::Rename, to) {
+                return Err(LogError::Offline { dir: dir.to_path_buf(), cause: error.to_string() });
             }
         }
         segments.iter().for_each(|segment| segment.set_retired(false));

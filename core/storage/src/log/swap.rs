@@ -68,9 +68,9 @@ impl Log {
         // The replacement was undone, so the `.swap` file must go. The next start would apply it, however the
         // log has changed by then. If it cannot be removed, the log must not change any more.
         if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion)
-            && remove(&*self.disk, &swap).is_err()
+            && let Err(error) = remove(&*self.disk, &swap)
         {
-            return Err(LogError::Offline { dir: self.dir.to_path_buf() });
+            return Err(LogError::Offline { dir: self.dir.to_path_buf(), cause: error.to_string() });
         }
 
         let removal = outcome?;

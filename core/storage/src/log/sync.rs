@@ -79,7 +79,7 @@ impl Log {
         SyncPlan {
             disk: Arc::clone(&self.disk),
             dir: Arc::clone(&self.dir),
-            failed: Arc::clone(&self.failed),
+            failure: self.failure.clone(),
             sealed: sealed.collect(),
             steps,
             needs_directory_sync: false,

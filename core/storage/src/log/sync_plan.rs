@@ -11,12 +11,13 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use minikafka_model::Offset;
 
 use super::EpochCheckpoint;
+use super::failure::FirstFailure;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, Reach};
 use crate::guarded_dir::GuardedDir;
@@ -27,8 +28,8 @@ use crate::segment::Segment;
 pub struct SyncPlan {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: Arc<GuardedDir>,
-    /// The log's flag, which takes it offline after a disk failure.
-    pub(super) failed: Arc<AtomicBool>,
+    /// Takes the log offline after a disk failure.
+    pub(super) failure: FirstFailure,
     /// The batches come first, and then the files that are derived from them.
     pub(super) steps: Vec<Step>,
     /// The segments before the active one whose index files the steps make durable.
@@ -142,15 +143,13 @@ impl SyncPlan {
     /// offline before that lock is released, so that no later sync can report success for lost pages.
     fn exclusively<T>(&self, work: impl FnOnce() -> Result<T, LogError>) -> Result<T, LogError> {
         let _exclusive = self.dir.lock_sync();
-        if self.failed.load(Ordering::Acquire) {
-            return Err(LogError::Offline { dir: self.dir.to_path_buf() });
-        }
+        self.failure.check(&self.dir)?;
 
         let outcome = work().map_err(|error| self.dir.classify(&*self.disk, error));
         if let Err(error) = &outcome
             && error.reach() == Reach::Directory
         {
-            self.failed.store(true, Ordering::Release);
+            self.failure.record(error);
         }
         outcome
     }

@@ -664,7 +664,7 @@ fn a_sync_waits_for_the_outcome_of_a_concurrent_one() {
     std::thread::scope(|scope| {
         scope.spawn(|| sender.send(plan.run()).unwrap());
         assert!(outcome.recv_timeout(std::time::Duration::from_millis(50)).is_err());
-        log.fail();
+        log.fail("the first sync has failed");
         drop(first);
     });
     assert!(matches!(outcome.recv().unwrap(), Err(LogError::Offline { .. })));

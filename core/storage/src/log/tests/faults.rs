@@ -64,6 +64,20 @@ fn an_error_of_the_device_takes_the_directory_offline() {
 }
 
 #[test]
+fn every_error_after_a_disk_failure_repeats_it() {
+    for failing in [SimOp::Write, SimOp::Sync] {
+        let (disk, mut log) = filled();
+        let background = log.sync_plan(SyncUpto::End).unwrap();
+        disk.fail_next(failing, SimFault::Io);
+        let first = log.append(&[batch(9, 0, 3, 20)], now()).and_then(|_| log.sync()).unwrap_err();
+
+        for later in [background.run().unwrap_err(), log.append(&[batch(12, 0, 3, 20)], now()).unwrap_err()] {
+            assert!(later.to_string().ends_with(&first.to_string()), "{later}");
+        }
+    }
+}
+
+#[test]
 fn a_failed_sync_is_final() {
     let (disk, mut log) = filled();
     disk.fail_next(SimOp::Sync, SimFault::Io);
