@@ -204,7 +204,7 @@ impl Disk for DescriptorCache {
         // Without this floor the cache could drain, and have no file left to close in order to reopen
         // another.
         let descriptor = self.open_descriptor(path, mode, self.capacity / 2)?;
-        let identity = self.run(IoKind::Inspect, path, || identity(&descriptor))?;
+        let identity = self.run(IoKind::Inspect, path, || Identity::of(&descriptor))?;
         let path = Arc::<Path>::from(path);
         let state = State {
             path: Arc::clone(&path),
@@ -214,7 +214,7 @@ impl Disk for DescriptorCache {
         };
 
         let mut registry = self.registry.lock();
-        let (device, ..) = identity;
+        let device = identity.device;
         // Keep one directory open on each device, for the fallback in `CachedFile::sync`.
         if let Entry::Vacant(entry) = registry.file_systems.entry(device)
             && let Some(Ok(directory)) = path.parent().map(std::fs::File::open)
@@ -231,7 +231,7 @@ impl Disk for DescriptorCache {
             identity,
             reopen_mode: if mode == OpenMode::Read { mode } else { OpenMode::ReadWrite },
             state: Mutex::new(state),
-            sync_failed: Mutex::new(false),
+            sync_error: Mutex::new(None),
         });
         registry.by_path.insert((path, file.id), file.this.clone());
         self.mark_open(&mut registry, &file);
@@ -279,12 +279,26 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Identifies a file by its device, its inode number and, because inode numbers are reused, its creation time
-/// where that is recorded.
-type Identity = (u64, u64, Option<SystemTime>);
+/// Tells a file from another one that has taken its name.
+#[derive(Debug, Clone, Copy)]
+struct Identity {
+    device: u64,
+    inode: u64,
+    /// `None` if the file system does not record it.
+    created: Option<SystemTime>,
+}
 
-fn identity(file: &OsFile) -> io::Result<Identity> {
-    file.0.metadata().map(|it| (it.dev(), it.ino(), it.created().ok()))
+impl Identity {
+    fn of(file: &OsFile) -> io::Result<Identity> {
+        let metadata = file.0.metadata()?;
+        Ok(Identity { device: metadata.dev(), inode: metadata.ino(), created: metadata.created().ok() })
+    }
+
+    /// Inode numbers are reused, but only by a file that is created later. An earlier creation time is no
+    /// sign of another file: macOS moves it back with the modification time, which compaction sets.
+    fn is_same_file_as(self, reopened: Identity) -> bool {
+        self.device == reopened.device && self.inode == reopened.inode && reopened.created <= self.created
+    }
 }
 
 /// A file that is open for its user, though its descriptor may be closed.
@@ -296,10 +310,10 @@ struct CachedFile {
     identity: Identity,
     reopen_mode: OpenMode,
     state: Mutex<State>,
-    /// Whether a sync has failed. The kernel reports a failed writeback to only one sync, and the next one
-    /// would succeed although data was lost. This flag makes all later syncs fail too. It stays locked during
-    /// a sync.
-    sync_failed: Mutex<bool>,
+    /// The error of a failed sync. The kernel reports a failed writeback to only one sync, and the next one
+    /// would succeed although data was lost. So all later syncs repeat this error. It stays locked during a
+    /// sync.
+    sync_error: Mutex<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -341,7 +355,7 @@ impl CachedFile {
             return Ok(Arc::clone(descriptor));
         }
         let file = self.cache.open_descriptor(&state.path, self.reopen_mode, 0)?;
-        if identity(&file)? != self.identity {
+        if !self.identity.is_same_file_as(Identity::of(&file)?) {
             return Err(io::Error::new(io::ErrorKind::NotFound, "another process has replaced the file"));
         }
         self.cache.mark_open(&mut self.cache.registry.lock(), self);
@@ -395,20 +409,20 @@ impl File for CachedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut failed = self.sync_failed.lock();
-        if *failed {
-            return Err(io::Error::other("an earlier sync of this file failed"));
+        let mut sync_error = self.sync_error.lock();
+        if let Some(error) = &*sync_error {
+            return Err(io::Error::other(format!("an earlier sync of this file failed: {error}")));
         }
         let result = match self.run(IoKind::Sync, OsFile::sync) {
             // No descriptor is available to reopen the file, so sync its whole file system instead. That is
             // slow, but returning an error would stop the broker.
             Err(error) if is_out_of_descriptors(&error) => {
-                let directory = self.cache.registry.lock().file_systems.get(&self.identity.0).cloned();
+                let directory = self.cache.registry.lock().file_systems.get(&self.identity.device).cloned();
                 directory.and_then(|it| sync_file_system(&it)).ok_or(error)?
             }
             synced => synced?,
         };
-        result.inspect_err(|_| *failed = true)
+        result.inspect_err(|error| *sync_error = Some(error.to_string()))
     }
 }
 
@@ -457,6 +471,26 @@ mod tests {
         std::fs::rename(b, &a)?;
         assert_eq!(file.write_at(b"x", 0).map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
         disk.remove_file(&a)
+    }
+
+    #[test]
+    fn a_file_stays_itself_if_its_creation_time_moves_back_but_not_forward() {
+        let at = |seconds| Some(SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(seconds));
+        let opened = Identity { device: 1, inode: 7, created: at(100) };
+        assert!(opened.is_same_file_as(opened));
+        assert!(opened.is_same_file_as(Identity { created: at(99), ..opened }));
+        assert!(!opened.is_same_file_as(Identity { created: at(101), ..opened }));
+        assert!(!opened.is_same_file_as(Identity { inode: 8, ..opened }));
+        assert!(!opened.is_same_file_as(Identity { device: 2, ..opened }));
+    }
+
+    #[test]
+    fn a_later_sync_repeats_the_error_of_a_failed_one() -> io::Result<()> {
+        // This device cannot be synced.
+        let file = DescriptorCache::new(1).open(Path::new("/dev/null"), OpenMode::ReadWrite)?;
+        let [first, second] = [(); 2].map(|()| file.sync().expect_err("no regular file").to_string());
+        assert_eq!(second, format!("an earlier sync of this file failed: {first}"));
+        Ok(())
     }
 
     #[test]

@@ -127,6 +127,11 @@ struct FileId(u64, u64);
 
 impl FileId {
     fn of(metadata: &Metadata) -> FileId {
+        // macOS moves the creation time back with the modification time, which compaction sets. APFS reuses
+        // no inode number.
+        if cfg!(target_os = "macos") {
+            return FileId(metadata.ino(), 0);
+        }
         let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         FileId(metadata.ino(), created.map_or(0, |since| since.as_nanos() as u64))
     }
