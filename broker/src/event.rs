@@ -50,6 +50,19 @@ impl Event {
                 );
                 Some((topic, *partition, text))
             }
+            Event::Broker(BrokerEvent::Replica {
+                topic,
+                partition,
+                event: ReplicaEvent::Truncation { restored: true, from, to, .. },
+                ..
+            }) => {
+                let text = format!(
+                    "may have lost committed records of {topic}-{partition}: it truncated a restored log \
+                     from offset {from} to {to}, because its leader lacks them. \
+                     `minikafka log dump --export` prints what it kept in its *.torn files"
+                );
+                Some((topic, *partition, text))
+            }
             Event::Log(_) | Event::Broker(_) => None,
         }
     }

@@ -132,6 +132,9 @@ pub enum ReplicaEvent {
         /// Whether the leader comes from an unclean election. Removed records may then have been committed
         /// even if they were above this replica's high watermark, which can be outdated.
         unclean: bool,
+        /// Whether the removed records may come from a backup or another directory. The high watermark then
+        /// does not tell whether they were committed.
+        restored: bool,
         /// The leader epoch in which the replica follows.
         leader_epoch: LeaderEpoch,
     },
@@ -351,6 +354,7 @@ impl fmt::Display for ReplicaEvent {
                 to,
                 high_watermark,
                 below_high_watermark,
+                restored,
                 leader_epoch,
                 ..
             } => write!(
@@ -358,6 +362,9 @@ impl fmt::Display for ReplicaEvent {
                 "Truncating to offset {to} from {from} in leader epoch {leader_epoch} ({reason}){}",
                 if *below_high_watermark {
                     format!(", below the high watermark {high_watermark}")
+                } else if *restored {
+                    ", which removes restored records. If there was space, they are in *.torn files"
+                        .to_owned()
                 } else {
                     String::new()
                 }

@@ -73,6 +73,9 @@ pub(crate) struct ReplicaState {
     /// Whether the broker has started without this log, which has not been in sync since.
     /// See [`Replica::mark_new`](crate::Replica::mark_new).
     pub(crate) is_new: bool,
+    /// The records below this offset may have been restored from a copy. See
+    /// [`Replica::mark_records_restored`](crate::Replica::mark_records_restored).
+    pub(crate) restored_end: Offset,
     /// Whether the leader comes from an unclean election, and no follower has joined it yet.
     pub(crate) has_unclean_leader: bool,
     /// The bug that a test has enabled.
@@ -128,6 +131,7 @@ impl ReplicaState {
             is_older_copy: false,
             superseded: None,
             is_new: false,
+            restored_end: Offset::ZERO,
             has_unclean_leader: false,
             transaction_bug: None,
         }

@@ -19,6 +19,19 @@ use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 impl Replica {
+    /// Records that the log's present records may come from a backup or another directory. The high watermark
+    /// does not tell whether those were committed, so a truncation keeps them for the operator. Otherwise:
+    ///
+    /// 1. All brokers lose their disks, and start empty.
+    /// 2. The operator restores 100 records on the leader, and the partition goes on with those.
+    /// 3. The operator restores 200 on a follower, whose high watermark is 100 at most. It truncates the only
+    ///    copy of 100 committed records as if they were the tail of a failover, which expires.
+    pub fn mark_records_restored(&mut self) {
+        if let Some(online) = self.online_mut() {
+            online.state.restored_end = online.state.log.end_offset();
+        }
+    }
+
     /// Applies the leader's log bounds, which [`Next::AskBounds`] requested after OFFSET_OUT_OF_RANGE.
     /// `generation` is the fetch generation of that request. Returns the fetcher's next step.
     pub fn leader_bounds(
@@ -140,6 +153,7 @@ impl ReplicaState {
     ) -> Result<(), LogError> {
         let old_end = self.log.end_offset();
         let high_watermark = self.high_watermark;
+        let restored = self.removes_restored_records(to);
         self.truncate_log(to, now, out)?;
 
         let new_end = self.log.end_offset();
@@ -154,6 +168,7 @@ impl ReplicaState {
                 high_watermark,
                 below_high_watermark: new_end < high_watermark,
                 unclean: self.has_unclean_leader,
+                restored,
                 leader_epoch: self.leader_epoch,
             }));
         }
@@ -183,10 +198,15 @@ impl ReplicaState {
             None
         };
 
-        let cut = Cut { to, restart_at, high_watermark, has_unclean_leader: self.has_unclean_leader };
-        let truncated = self.log.cut(cut, now)?;
+        let may_be_committed = self.has_unclean_leader || self.removes_restored_records(to);
+        let truncated = self.log.cut(Cut { to, restart_at, high_watermark, may_be_committed }, now)?;
+        self.restored_end = self.restored_end.min(self.log.end_offset());
         schedule_cleanup(truncated, out);
         Ok(())
+    }
+
+    fn removes_restored_records(&self, to: Offset) -> bool {
+        to.max(self.log.start_offset()) < self.restored_end
     }
 
     /// Empties a log that ends where the leader's starts and has an uncommitted tail from an earlier epoch.
@@ -257,6 +277,7 @@ impl ReplicaState {
         let truncated = self.log.truncate_fully_at(new_start, now)?;
         schedule_cleanup(truncated, out);
         self.high_watermark = new_start;
+        self.restored_end = Offset::ZERO;
         Ok(())
     }
 }

@@ -180,3 +180,35 @@ def test_an_outdated_copy_of_the_last_leader_hands_over(c):
     await_log(broker, "this is an outdated copy of the directory")
     assert_nothing_is_lost(c, RECORDS)
     assert not list(c.data.rglob("*.torn"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_joined", [False, True], ids=["new", "in-sync"])
+def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined):
+    older = shutil.copytree(c.brokers[1].data / "t-0", c.data / "older")
+    produce(c, "t", VALUES[100:])
+    barrier.await_replicas(c, in_sync=True)
+    volumes = start_without_volumes(c, [1, 2, 3])
+    await_explanation(c, RELEASE, "t")
+    leader = c.brokers[c.partition("t")["leader"]]
+    follower = next(it for it in c.brokers.values() if it is not leader)
+
+    def restore(broker, backup):
+        shutil.copytree(backup, broker.data / "t-0", dirs_exist_ok=True)
+        start(broker)
+
+    if not has_joined:
+        follower.kill()
+    leader.stop()
+    restore(leader, older)
+    if has_joined:
+        barrier.await_replicas(c, in_sync=True)
+        wait("its mark is gone", lambda: not (follower.data / "minikafka-new-logs").exists())
+        follower.stop()
+    else:
+        wait("the partition goes on", lambda: len(c.partition("t", at=leader.id)["isr"]) == 2)
+    restore(follower, volumes[follower.id] / "t-0")
+
+    [tail] = wait("the tail is kept", lambda: list(follower.data.glob("t-0/*.torn")))
+    assert tail.name == f"{100:020}.0.torn"
+    await_explanation(c, "it truncated a restored log from offset 200 to 100", "t --verbose")

@@ -43,6 +43,8 @@ struct OpenPlan {
     committed: Offset,
     /// Whether its directory has `accept-data-loss`, which opening the log removes.
     accepts_loss: bool,
+    /// Where the log ended when the broker shut down cleanly.
+    end_at_shutdown: Option<Offset>,
 }
 
 /// What the checkpoints and the metadata say about a log that has been opened.
@@ -183,10 +185,12 @@ impl<H: Clone> LogManager<H> {
                 config,
                 committed: Offset::ZERO,
                 accepts_loss: false,
+                end_at_shutdown: None,
             };
             if let Source::Existing(dir) = &plan.source {
                 plan.committed = self.store.committed_end(&plan.topic, at);
                 plan.accepts_loss = self.store.accepts_loss(dir);
+                plan.end_at_shutdown = self.store.directory.end_at_shutdown(dir);
             }
             Some(plan)
         });
@@ -389,8 +393,13 @@ impl<H: Clone> LogManager<H> {
     /// Wraps a log in a replica that has no role yet, and passes the log's provenance on to that replica.
     fn online_replica(&self, plan: &OpenPlan, provenance: LogProvenance, log: Log) -> Replica {
         let config = plan.settings.replica.clone();
+        // The operator has copied files over a log that has grown while its broker was stopped.
+        let has_grown = plan.end_at_shutdown.is_some_and(|end| log.end_offset() > end);
         let mut replica = Replica::new(plan.at, self.config.broker, log, provenance.high_watermark, config);
 
+        if has_grown || provenance.is_new || provenance.is_older_copy || provenance.is_superseded {
+            replica.mark_records_restored();
+        }
         if provenance.is_older_copy {
             replica.mark_older_copy();
         }

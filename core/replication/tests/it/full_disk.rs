@@ -167,6 +167,35 @@ fn a_follower_keeps_a_tail_above_its_high_watermark_unless_its_disk_is_full() {
 }
 
 #[test]
+fn restored_records_are_kept_for_good_and_later_ones_are_not() {
+    let Follower { disk, mut replica } = Follower::new();
+    let respond = |replica: &mut Replica, answer| {
+        let generation = replica.restart_fetch().expect("a follower").generation;
+        replica.fetched(NOW, Fetched { generation, answer }, &mut Vec::new());
+    };
+    let append = |base| FetchResponse::Data {
+        records: vec![batch(base)],
+        high_watermark: Offset(20),
+        log_start: Offset(0),
+    };
+    let diverge = |end| FetchResponse::Diverging(Divergence { epoch: EPOCH, end_offset: Offset(end) });
+    let has_file = |name| disk.content(&Path::new("/data/t-0").join(name)).is_ok();
+
+    respond(&mut replica, append(20));
+    replica.mark_records_restored();
+    respond(&mut replica, append(30));
+    respond(&mut replica, diverge(30));
+    assert!(has_file("00000000000000000030.0.unconfirmed.torn"));
+
+    respond(&mut replica, diverge(20));
+    assert!(has_file("00000000000000000020.0.torn"));
+
+    respond(&mut replica, append(20));
+    respond(&mut replica, diverge(20));
+    assert!(has_file("00000000000000000020.1.unconfirmed.torn"));
+}
+
+#[test]
 fn the_fetcher_of_another_leader_does_not_invalidate_a_fetch() {
     let replica = &mut Follower::new().replica;
     let generation = replica.restart_fetch_from(BrokerId(1)).expect("its leader").generation;

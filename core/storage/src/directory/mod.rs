@@ -306,6 +306,13 @@ impl LogDirectory {
         Ok(log)
     }
 
+    /// The offset at which a log ended when the broker shut down cleanly. `None` after a crash. Call it before
+    /// the log is used, because the answer is the checkpointed recovery point.
+    pub fn end_at_shutdown(&self, dir: &PartitionDir) -> Option<Offset> {
+        let opening = self.opening(dir, WallMs(0));
+        if opening.clean { opening.recovery_point } else { None }
+    }
+
     /// Collects what the checkpoints and the clean shutdown marker say about a partition's log.
     fn opening(&self, dir: &PartitionDir, now: WallMs) -> Opening {
         let stored = |checkpoint| self.checkpointed(checkpoint, &dir.topic, dir.partition);

@@ -10,7 +10,7 @@
 //!
 //! | The cut | Files | Deleted by |
 //! |---|---|---|
-//! | Begins below the high watermark, or the leader is known to be unclean | `OFFSET.N.torn` | The operator |
+//! | Begins below the high watermark, or that proves nothing ([`Cut::may_be_committed`]) | `OFFSET.N.torn` | The operator |
 //! | Any other, as in most failovers | `OFFSET.N.unconfirmed.torn` | The broker (`unconfirmed_tails.rs`) |
 
 use std::path::PathBuf;
@@ -34,9 +34,9 @@ pub struct Cut {
     pub restart_at: Option<Offset>,
     /// The follower's high watermark.
     pub high_watermark: Offset,
-    /// Whether the leader won an unclean election. Even records above the high watermark are then likely to
-    /// have been committed.
-    pub has_unclean_leader: bool,
+    /// Whether even records above the high watermark are likely to have been committed: the leader won an
+    /// unclean election, or the records were restored from a copy.
+    pub may_be_committed: bool,
 }
 
 /// The part of one segment that a cut removes.
@@ -137,7 +137,7 @@ impl Log {
         let mut plan = SavePlan::default();
         let mut bytes_left = u64::MAX;
         let is_above_high_watermark = first.offset.max(self.start) >= cut.high_watermark;
-        if is_above_high_watermark && !cut.has_unclean_leader {
+        if is_above_high_watermark && !cut.may_be_committed {
             plan.unconfirmed = Some(self.next_unconfirmed_cut()?);
             bytes_left = limit.bytes;
         }

@@ -2,7 +2,8 @@
 //!
 //! When a follower truncates its log to match a new leader, which is called a *cut*, it saves the removed
 //! batches in files (`cut_tail.rs`). Such a tail is unconfirmed if nothing suggests that it was committed: it
-//! lay above the follower's high watermark, and the leader is not known to have won an unclean election.
+//! lay above the follower's high watermark, was not restored from a copy, and the leader is not known to have
+//! won an unclean election.
 //!
 //! Most unconfirmed tails hold records that their producers have since sent again. The saved copy must not
 //! outlive a record that retention, DeleteRecords or a tombstone has erased. So a file is deleted when any of

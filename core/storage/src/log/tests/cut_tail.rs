@@ -14,12 +14,7 @@ fn filled() -> (SimDisk, Log) {
 }
 
 fn cut(to: i64, high_watermark: i64) -> Cut {
-    Cut {
-        to: Offset(to),
-        restart_at: None,
-        high_watermark: Offset(high_watermark),
-        has_unclean_leader: false,
-    }
+    Cut { to: Offset(to), restart_at: None, high_watermark: Offset(high_watermark), may_be_committed: false }
 }
 
 fn names(disk: &SimDisk, suffix: &str) -> Vec<String> {
@@ -163,9 +158,9 @@ fn only_unconfirmed_tails_give_way_to_a_full_disk() {
 }
 
 #[test]
-fn a_cut_under_an_unclean_leader_is_kept_for_the_operator() {
+fn a_tail_that_may_be_committed_is_kept_for_the_operator() {
     let (disk, mut log) = filled();
-    let _ = log.cut(Cut { has_unclean_leader: true, ..cut(30, 30) }, now()).unwrap();
+    let _ = log.cut(Cut { may_be_committed: true, ..cut(30, 30) }, now()).unwrap();
     assert_eq!(names(&disk, ".unconfirmed.torn"), [""; 0]);
     assert_eq!(batches_in(&disk, ".torn"), (30..END).step_by(3).collect());
 }
