@@ -5,6 +5,8 @@
 //!
 //! The controller requests a probe by putting a time from its own clock into a heartbeat response. The broker
 //! reports that time back once a probe that started after the request has succeeded.
+//!
+//! A quick probe also shows that the operations which stall meanwhile are stuck (`stuck_work.rs`).
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -12,9 +14,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use minikafka_log_manager::LONG_STALL;
 use minikafka_model::ControllerTime;
 use minikafka_node::{DescriptorCache, IoMonitor, spawn_named};
 use minikafka_storage::{Disk, OpenMode};
+
+use crate::stuck_work::StuckWork;
 
 /// The file that a probe writes in the log directory. If it is left behind, the broker's next start removes
 /// it like any other temporary file.
@@ -26,6 +31,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct DiskProbe {
     path: PathBuf,
     io: Arc<IoMonitor>,
+    stuck_work: Arc<StuckWork>,
     /// The thread of the latest probe, until its result is collected.
     running: Option<JoinHandle<io::Result<()>>>,
     /// When the latest probe started.
@@ -38,9 +44,17 @@ pub(crate) struct DiskProbe {
 }
 
 impl DiskProbe {
-    pub(crate) fn new(log_dir: &Path, io: Arc<IoMonitor>) -> DiskProbe {
+    pub(crate) fn new(log_dir: &Path, io: Arc<IoMonitor>, stuck_work: Arc<StuckWork>) -> DiskProbe {
         let path = log_dir.join(PROBE_FILE);
-        DiskProbe { path, io, running: None, started: None, request_at_start: None, succeeded_after: None }
+        DiskProbe {
+            path,
+            io,
+            stuck_work,
+            running: None,
+            started: None,
+            request_at_start: None,
+            succeeded_after: None,
+        }
     }
 
     /// Whether the controller's current probe request needs a new probe, because it arrived after the latest
@@ -64,13 +78,15 @@ impl DiskProbe {
         // This is the real disk, with one cached file descriptor. `io` tracks how long its operations take.
         let disk = DescriptorCache::new(1).monitored(Arc::clone(&self.io));
         let path = self.path.clone();
+        let stuck_work = Arc::clone(&self.stuck_work);
         let thread = spawn_named("disk-probe", move || {
-            let file = disk.open(&path, OpenMode::Create)?;
-            let written = file.write_vectored_at(&mut [IoSlice::new(b"probe"), IoSlice::new(b"\n")], 0);
-            // The file is removed even if the write or the sync has failed.
-            let synced = file.sync();
-            let removed = disk.remove_file(&path);
-            written.and(synced).and(removed)
+            let started = Instant::now();
+            let result = write_and_remove(&disk, &path);
+            // A quick error counts too: a full disk needs its removals more than any other.
+            if started.elapsed() < LONG_STALL {
+                stuck_work.record_quick_probe();
+            }
+            result
         });
 
         self.running = thread.ok();
@@ -87,4 +103,13 @@ impl DiskProbe {
         }
         self.succeeded_after
     }
+}
+
+fn write_and_remove(disk: &DescriptorCache, path: &Path) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::Create)?;
+    let written = file.write_vectored_at(&mut [IoSlice::new(b"probe"), IoSlice::new(b"\n")], 0);
+    // The file is removed even if the write or the sync has failed.
+    let synced = file.sync();
+    let removed = disk.remove_file(path);
+    written.and(synced).and(removed)
 }

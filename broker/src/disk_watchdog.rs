@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use minikafka_log_manager::{DiskHistory, IoPurpose, SlowIo, find_hangs};
+use minikafka_log_manager::{DiskHistory, IoPurpose, LONG_STALL, SlowIo, find_hangs};
 use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::{PartitionIndex, TopicPartition};
 use minikafka_node::{Clock, IoOperation, spawn_named};
@@ -27,9 +27,6 @@ use crate::replica_manager::ReplicaManager;
 use crate::settings::BrokerSettings;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Once a disk operation has taken this long, its partition is moved to a fetcher thread of its own, and the
-/// disk is probed.
-const LONG_STALL: Duration = Duration::from_millis(500);
 
 /// Checks the running disk operations after each [`CHECK_INTERVAL`].
 pub(crate) struct DiskWatchdog {
@@ -63,7 +60,8 @@ impl DiskWatchdog {
         replicas: Arc<ReplicaManager>,
         fetchers: Arc<ReplicaFetcherManager>,
     ) -> DiskWatchdog {
-        let probe = DiskProbe::new(&settings.log_dir, Arc::clone(&replicas.diagnostics.disk.io));
+        let disk = &replicas.diagnostics.disk;
+        let probe = DiskProbe::new(&settings.log_dir, Arc::clone(&disk.io), Arc::clone(&disk.stuck_work));
         DiskWatchdog {
             settings,
             replicas,
@@ -101,8 +99,11 @@ impl DiskWatchdog {
 
         let timeout = io_timeout(&self.settings);
         // The disk counts as stalled while a slow operation may still return. Background syncs and removals
-        // (`Bulk`) are left out, because they take seconds on a healthy disk too.
-        let is_awaited = |it: &SlowIo| it.purpose != IoPurpose::Bulk && !it.has_timed_out(timeout);
+        // (`Bulk`) are left out, because they take seconds on a healthy disk too, and so is a probe that waits
+        // behind them.
+        let is_awaited = |it: &SlowIo| {
+            matches!(it.purpose, IoPurpose::Serving | IoPurpose::Scan) && !it.has_timed_out(timeout)
+        };
         self.replicas.diagnostics.disk.set_stalled(slow.iter().any(is_awaited));
 
         let found = find_hangs(&slow, timeout, |is_whole_disk| self.affected_replicas(&image, is_whole_disk));
@@ -127,7 +128,7 @@ impl DiskWatchdog {
                 operation.abandon();
             }
             if slow.purpose != IoPurpose::Bulk {
-                self.fetchers.isolate(slow.partition, operation.thread);
+                self.fetchers.isolate(slow, operation.thread);
                 has_long_stall = true;
             }
         }
@@ -136,7 +137,9 @@ impl DiskWatchdog {
         // A long stall starts a probe even without a request. If the probe hangs too, all replicas are
         // reported as hung at once. Otherwise each partition would be found only when a producer writes to
         // it, and the producer would wait for the timeout of each partition in turn.
-        if self.probe.is_requested(request) || (has_long_stall && self.probe.is_due()) {
+        let is_due = has_long_stall && self.probe.is_due();
+        let has_stalled_pool = self.replicas.diagnostics.disk.stuck_work.take_probe_request();
+        if self.probe.is_requested(request) || is_due || has_stalled_pool {
             self.probe.start(request);
         }
     }

@@ -40,6 +40,7 @@ mod controller_link;
 mod coordinator;
 mod diagnostics;
 mod disk_probe;
+mod disk_slots;
 mod disk_watchdog;
 mod error_code;
 mod event;
@@ -67,6 +68,8 @@ mod scheduler;
 mod server;
 mod settings;
 mod status;
+mod stuck_work;
+mod watched_semaphore;
 
 pub use event::{BrokerEvent, NodeEvent};
 pub use request_faults::{RequestFaults, RuleHits};

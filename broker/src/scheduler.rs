@@ -5,6 +5,8 @@
 //! which its other tasks wait. So while blocking is likely, because a file or a coordinator is slow, the
 //! tasks are polled on tokio's blocking pool instead.
 //!
+//! If every pool thread is stuck on a hung file, the remaining tasks return to the network threads.
+//!
 //! A caller can also declare its task *busy*. It is then polled on the pool too, and may keep its pool thread
 //! between polls.
 
@@ -14,11 +16,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
+use minikafka_log_manager::IoPurpose;
 use minikafka_node::Executor;
 use parking_lot::{Condvar, Mutex};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::diagnostics::DiskMonitor;
+use crate::watched_semaphore::WatchedSemaphore;
 
 /// The maximum number of tasks that are polled on the blocking pool at once.
 const MAX_THREADS: u32 = 256;
@@ -35,7 +39,7 @@ pub(crate) struct Scheduler {
     pub(crate) executor: Arc<Executor>,
     disk: Arc<DiskMonitor>,
     /// One permit for each task that may be polled on the blocking pool.
-    pool_threads: Arc<Semaphore>,
+    pool_threads: WatchedSemaphore,
 }
 
 impl Scheduler {
@@ -43,7 +47,7 @@ impl Scheduler {
         Arc::new(Scheduler {
             executor: Executor::new(network_threads),
             disk,
-            pool_threads: Arc::new(Semaphore::new(MAX_THREADS as usize)),
+            pool_threads: WatchedSemaphore::new(MAX_THREADS as usize),
         })
     }
 
@@ -99,13 +103,16 @@ impl Scheduler {
                     return output;
                 }
 
+                let Some(permit) = scheduler.take_pool_thread().await else {
+                    match poll_once_and_wait(task.as_mut()).await {
+                        Some(output) => return output,
+                        None => continue,
+                    }
+                };
+
                 let pool_waker = Arc::new(PoolWaker::default());
                 let waker = Arc::clone(&pool_waker);
                 let is_busy = Arc::clone(&is_busy);
-                // After `drain`, the task is never polled again.
-                let Ok(permit) = Arc::clone(&scheduler.pool_threads).acquire_owned().await else {
-                    return std::future::pending().await;
-                };
                 let on_pool = tokio::task::spawn_blocking(move || {
                     let in_use = || MAX_THREADS as usize - permit.semaphore().available_permits();
                     let keeps_thread = || in_use() < MAX_KEPT_THREADS && is_busy();
@@ -123,12 +130,36 @@ impl Scheduler {
         }
     }
 
+    /// Waits for a pool thread. Returns `None` if all are taken, and even the last to start is stuck.
+    async fn take_pool_thread(&self) -> Option<OwnedSemaphorePermit> {
+        let acquire = Arc::clone(&self.pool_threads.permits).acquire_owned();
+        let is_stuck = |age| self.disk.stuck_work.is_stuck(IoPurpose::Serving, age);
+        match self.pool_threads.unless_stuck(acquire, is_stuck).await? {
+            Ok(permit) => Some(permit),
+            // After `drain`, the task is never polled again.
+            Err(_closed) => std::future::pending().await,
+        }
+    }
+
     /// Waits for the running polls on the blocking pool and allows no new ones. The polls need the runtime's
     /// timers, so call this before the runtime shuts down.
     pub(crate) async fn drain(&self) {
-        let _all = self.pool_threads.acquire_many(MAX_THREADS).await;
-        self.pool_threads.close();
+        let _all = self.pool_threads.permits.acquire_many(MAX_THREADS).await;
+        self.pool_threads.permits.close();
     }
+}
+
+/// Polls a task on this thread. Unless that completes it, returns `None` when the task is woken.
+async fn poll_once_and_wait<F: Future>(mut task: Pin<&mut F>) -> Option<F::Output> {
+    let mut is_polled = false;
+    poll_fn(|context| {
+        if is_polled {
+            return Poll::Ready(None);
+        }
+        is_polled = true;
+        task.as_mut().poll(context).map(Some)
+    })
+    .await
 }
 
 /// Wakes a task that was last polled on the blocking pool, whether or not its thread still waits for it.
@@ -201,9 +232,13 @@ mod tests {
 
     use super::*;
     use crate::diagnostics::SLOW_APPEND;
+    use crate::stuck_work::STUCK_CHECK_INTERVAL;
 
     fn scheduler(faults: Arc<Faults>) -> Arc<Scheduler> {
-        Scheduler::new(Arc::new(DiskMonitor::new(Clock::new(), faults, IoMonitor::new(SLOW_APPEND))), 1)
+        Scheduler::new(
+            Arc::new(DiskMonitor::new(Clock::new(), faults, IoMonitor::new(SLOW_APPEND), Duration::MAX)),
+            1,
+        )
     }
 
     #[tokio::test]
@@ -214,6 +249,25 @@ mod tests {
         faults.set(serde_json::from_str(spec).expect("a fault")).expect("valid");
         let thread = scheduler.choose_thread(async { std::thread::current().id() }, || false).await;
         assert_ne!(thread, std::thread::current().id());
+    }
+
+    #[tokio::test]
+    async fn a_task_goes_on_while_every_pool_thread_is_stuck() {
+        let scheduler = scheduler(Arc::default());
+        scheduler.disk.set_stalled(true);
+        let _hung = scheduler.pool_threads.permits.acquire_many(MAX_THREADS).await;
+
+        let stuck_work = Arc::clone(&scheduler.disk.stuck_work);
+        tokio::spawn(async move {
+            while !stuck_work.take_probe_request() {
+                tokio::time::sleep(STUCK_CHECK_INTERVAL).await;
+            }
+            stuck_work.record_quick_probe();
+        });
+        let task = scheduler.choose_thread(tokio::task::yield_now(), || false);
+        tokio::time::timeout(Duration::from_secs(60), task)
+            .await
+            .expect("the task does not wait for the pool");
     }
 
     #[tokio::test]

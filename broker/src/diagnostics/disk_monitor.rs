@@ -11,6 +11,8 @@ use minikafka_explain::SLOW_APPEND_MS;
 use minikafka_model::Mono;
 use minikafka_node::{Clock, FaultKind, Faults, IoMonitor};
 
+use crate::stuck_work::StuckWork;
+
 /// An append that takes this long indicates a slow disk.
 pub(crate) const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
 /// How long a slow coordinator operation or an injected delay still counts after it has ended.
@@ -20,6 +22,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct DiskMonitor {
     /// Times the operations on the log directory's files.
     pub(crate) io: Arc<IoMonitor>,
+    pub(crate) stuck_work: Arc<StuckWork>,
     clock: Clock,
     faults: Arc<Faults>,
     /// Whether an operation is slow and has not timed out, so that requests wait for it.
@@ -61,9 +64,15 @@ impl AtomicMoment {
 }
 
 impl DiskMonitor {
-    pub(crate) fn new(clock: Clock, faults: Arc<Faults>, io: Arc<IoMonitor>) -> DiskMonitor {
+    pub(crate) fn new(
+        clock: Clock,
+        faults: Arc<Faults>,
+        io: Arc<IoMonitor>,
+        io_timeout: Duration,
+    ) -> DiskMonitor {
         DiskMonitor {
             io,
+            stuck_work: Arc::new(StuckWork::new(io_timeout)),
             clock,
             faults,
             is_stalled: AtomicBool::new(false),

@@ -22,14 +22,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{ReplicationSnapshot, some_names};
-use minikafka_log_manager::DiskBacklog;
+use minikafka_log_manager::{DiskBacklog, IoPurpose};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::{Clock, EventOrder, EventRing};
 use tokio::sync::Semaphore;
 
+use crate::disk_slots::DiskSlots;
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 use crate::partition::{Logs, Partition};
+use crate::stuck_work::PoolLimits;
 
 pub(crate) use clients::{Activity, Clients};
 pub(crate) use disk_monitor::{DiskMonitor, SLOW_APPEND};
@@ -45,8 +47,8 @@ const REPLICATION_ERRORS: [ErrorCode; 3] =
     [ErrorCode::NotEnoughReplicas, ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::RequestTimedOut];
 /// The maximum number of concurrent explain and trace queries. Each query connects to every node.
 const MAX_QUERIES: usize = 16;
-/// The maximum number of threads that report on many logs or groups for those queries.
-const MAX_SCANS: usize = 4;
+/// The threads that report on many logs or groups for those queries.
+const SCANS: PoolLimits = PoolLimits { size: 4, max_stuck: 32, purpose: IoPurpose::Bulk };
 
 /// The diagnostic records of one broker, shared by all of its threads.
 #[derive(Debug)]
@@ -65,8 +67,8 @@ pub(crate) struct Diagnostics {
     pub(crate) strays: Arc<strays::Strays>,
     /// One permit for each of [`MAX_QUERIES`].
     pub(crate) queries: Semaphore,
-    /// One permit for each of [`MAX_SCANS`].
-    pub(crate) scans: Arc<Semaphore>,
+    /// The slots of [`SCANS`].
+    pub(crate) scans: Arc<DiskSlots>,
     awake: awake_time::AwakeTime,
     /// Limits the rate of events about failed writes.
     limiter: write_failures::FailureLimiter,
@@ -81,6 +83,7 @@ impl Diagnostics {
             clients: Clients::new(clock),
             tracer: tracer::Tracer::new(id, clock),
             followers: followers::Followers::default(),
+            scans: DiskSlots::new(SCANS, &disk.stuck_work),
             disk: Arc::new(disk),
             refused_topics: refused_topics::RefusedTopics::default(),
             losses: losses::Losses::new(id),
@@ -88,7 +91,6 @@ impl Diagnostics {
             refused_clients: Arc::new(RefusedClients::new(clock)),
             strays: Arc::default(),
             queries: Semaphore::new(MAX_QUERIES),
-            scans: Arc::new(Semaphore::new(MAX_SCANS)),
             awake: awake_time::AwakeTime::new(clock.mono()),
             limiter: write_failures::FailureLimiter::default(),
             clock,
@@ -207,7 +209,7 @@ mod tests {
     #[test]
     fn an_overlong_topic_name_of_a_failed_write_is_not_kept() {
         let clock = Clock::new();
-        let disk = DiskMonitor::new(clock, Arc::default(), IoMonitor::new(SLOW_APPEND));
+        let disk = DiskMonitor::new(clock, Arc::default(), IoMonitor::new(SLOW_APPEND), Duration::MAX);
         let diagnostics = Diagnostics::new(BrokerId(1), clock, EventOrder::default(), disk);
         let topic = "t".repeat(32_000);
         let code = ErrorCode::UnknownTopicOrPartition;

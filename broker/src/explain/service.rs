@@ -116,12 +116,12 @@ impl Explainer {
     }
 
     /// Runs a query that visits many partitions or groups, and may read from the disk, on a thread of the
-    /// blocking pool. The thread keeps its semaphore permit even if the caller gives up. Otherwise repeated
+    /// blocking pool. The thread keeps its slot even if the caller gives up. Otherwise repeated
     /// queries would pile up threads on a hung disk.
     async fn scan(self, query: impl FnOnce(&Explainer) -> String + Send + 'static) -> Result<String, Status> {
-        let permit = Arc::clone(&self.diagnostics.scans).acquire_owned().await;
+        let slot = self.diagnostics.scans.take().await;
         let task = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
+            let _slot = slot;
             query(&self)
         });
         task.await.map_err(|_| Status::unavailable("the broker is stopping"))

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread::{JoinHandle, ThreadId};
 use std::time::{Duration, Instant};
 
+use minikafka_log_manager::SlowIo;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_node::block_on_thread;
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ use crate::settings::Spread;
 const START_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum number of *isolated* partitions, which have a thread of their own because their disk is slow.
 const MAX_ISOLATED: usize = 8;
+/// The same maximum for a partition whose operation is stuck (`stuck_work.rs`).
+const MAX_ISOLATED_IF_STUCK: usize = 64;
 /// How long a partition stays isolated after its last stall.
 const ISOLATION: Duration = Duration::from_secs(30);
 
@@ -283,22 +286,25 @@ impl ReplicaFetcherManager {
     }
 
     /// Keeps a slow disk operation from delaying the replication of other partitions. The operation runs on
-    /// the thread `blocked`, and `at` is its partition, if it has one.
+    /// the thread `blocked`.
     ///
-    /// That partition gets a thread of its own. Up to two shared fetchers are replaced: the partition's
-    /// owner, and `blocked` if it is a fetcher.
-    pub(crate) fn isolate(&self, at: Option<TopicPartition>, blocked: ThreadId) {
+    /// Its partition, if it has one, gets a thread of its own. Up to two shared fetchers are replaced: the
+    /// partition's owner, and `blocked` if it is a fetcher.
+    pub(crate) fn isolate(&self, operation: &SlowIo, blocked: ThreadId) {
         let mut threads = self.threads.lock();
 
         // A suspended replica does not fetch, so it needs no thread.
         let mut owner = None;
-        if let Some(at) = at
+        if let Some(at) = operation.partition
             && self.context.replicas.get(at).is_some_and(|hosted| !hosted.is_suspended())
         {
-            let Some(index) = threads.isolation_index(at) else {
-                // The disk is slow as a whole, and more threads would not help.
+            let Some(index) = threads.isolation_index(at) else { return };
+            let stuck_work = &self.context.diagnostics.disk.stuck_work;
+            let exceeds_limit = !threads.isolated.contains_key(&at) && threads.isolated.len() >= MAX_ISOLATED;
+            if exceeds_limit && !stuck_work.is_stuck(operation.purpose, operation.elapsed) {
+                // The disk may be slow as a whole, and more threads would not help.
                 return;
-            };
+            }
             threads.isolated.insert(at, Isolation { index, last_stall: Instant::now() });
             owner = threads.assigned.get(&at).copied();
         }
@@ -409,7 +415,7 @@ impl Threads {
         }
 
         let is_free = |index: &usize| self.isolated.values().all(|isolation| isolation.index != *index);
-        (spread::MAX_THREADS..spread::MAX_THREADS + MAX_ISOLATED).find(is_free)
+        (spread::MAX_THREADS..spread::MAX_THREADS + MAX_ISOLATED_IF_STUCK).find(is_free)
     }
 
     /// Records the owner of a partition that has none. Two owners would keep invalidating each other's

@@ -7,33 +7,32 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use minikafka_log_manager::IoPurpose;
 use minikafka_model::{Now, TopicPartition};
 use minikafka_replication::{Effect, Next, Replica};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use super::state::FetcherContext;
+use crate::disk_slots::DiskSlots;
 use crate::partition::Partition;
+use crate::stuck_work::{PoolLimits, StuckWork};
 
-/// The most truncations of a broker that run at once. The disk combines syncs that arrive together.
-const THREADS: usize = 8;
+/// The truncations of a broker that run at once. The disk combines syncs that arrive together.
+const LIMITS: PoolLimits = PoolLimits { size: 8, max_stuck: 128, purpose: IoPurpose::Serving };
 
 /// The truncations of all fetchers of this broker.
 #[derive(Debug)]
 pub(crate) struct Truncations {
     /// The partitions whose truncation waits or runs. No fetcher starts to fetch them.
     pending: Mutex<BTreeSet<TopicPartition>>,
-    /// One permit for each truncation that may run.
-    threads: Arc<Semaphore>,
-}
-
-impl Default for Truncations {
-    fn default() -> Truncations {
-        Truncations { pending: Mutex::default(), threads: Arc::new(Semaphore::new(THREADS)) }
-    }
+    slots: Arc<DiskSlots>,
 }
 
 impl Truncations {
+    pub(crate) fn new(stuck_work: &Arc<StuckWork>) -> Truncations {
+        Truncations { pending: Mutex::default(), slots: DiskSlots::new(LIMITS, stuck_work) }
+    }
+
     pub(super) fn is_pending(&self, at: TopicPartition) -> bool {
         self.pending.lock().contains(&at)
     }
@@ -65,11 +64,11 @@ pub(super) fn start(
 
     tokio::spawn(async move {
         let context = Arc::clone(&pending.context);
-        let permit = Arc::clone(&context.truncations.threads).acquire_owned().await;
+        let slot = context.truncations.slots.take().await;
         let truncate = move || {
-            // The closure owns the permit, because a hung truncation outlives this task if the fetcher is
+            // The closure owns the slot, because a hung truncation outlives this task if the fetcher is
             // replaced.
-            let _permit = permit;
+            let _slot = slot;
             let FetcherContext { replicas, clock, .. } = &*pending.context;
             let (next, effects) = replicas.input(&hosted, |replica, out| input(replica, clock.now(), out));
             (replicas.perform(&hosted, effects).unwrap_or(next), pending)

@@ -66,5 +66,6 @@ pub(crate) use handlers::fetch::FetchHandler;
 pub(crate) use handlers::produce::ProduceHandler;
 pub(crate) use intercept::Interceptor;
 pub(crate) use listener::{Acceptor, BindError, BoundListener, accept_all};
+pub(crate) use offload::Workers;
 pub(crate) use quota::QuotaManager;
 pub(crate) use response_budget::ResponseBudget;

@@ -25,11 +25,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
+use minikafka_log_manager::{IoPurpose, LONG_STALL};
 use minikafka_metadata::Image;
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
+
+use crate::diagnostics::DiskMonitor;
+use crate::watched_semaphore::WatchedSemaphore;
 
 /// How long a connection works before the other tasks of its thread get a turn.
 pub(super) const TIME_SLICE: Duration = Duration::from_millis(5);
@@ -42,6 +46,8 @@ const MAX_INLINE_PRODUCE_BYTES: usize = 2 << 20;
 const LARGE_REQUEST_BYTES: usize = 2 << 20;
 /// The most partitions in a cluster whose Metadata responses are built on a network thread.
 const MAX_INLINE_METADATA_PARTITIONS: usize = 5000;
+/// How many sets of workers each kind of work has. A set is used only while all earlier ones are stuck.
+const WORKER_SETS: usize = 16;
 /// If no read gets a worker for this long, all workers are assumed to wait for files that are slow or hang.
 const MAX_READ_QUEUE_STALL: Duration = Duration::from_millis(100);
 /// A read that takes this long is large or has waited for the disk. More such reads are likely to follow.
@@ -58,8 +64,6 @@ pub(crate) enum Work {
     LargeRequest,
     /// Decompressing or compressing one batch.
     Codec,
-    /// A large read, or one that may wait for the disk.
-    Read,
 }
 
 impl Work {
@@ -126,29 +130,51 @@ fn is_routine(key: ApiKey) -> bool {
 #[derive(Debug)]
 pub(crate) struct Workers {
     /// Indexed by [`Work`].
-    permits: [Semaphore; 4],
+    sets: [[WatchedSemaphore; WORKER_SETS]; 3],
+    /// The workers for large reads, and for those that may wait for the disk.
+    reads: Semaphore,
     /// When a read last got a worker.
     last_read_started: Mutex<Instant>,
-}
-
-impl Default for Workers {
-    /// One worker for each core and kind, and at least four, so that one client cannot occupy them all.
-    fn default() -> Workers {
-        let count = std::thread::available_parallelism().map_or(1, usize::from).max(4);
-        Workers {
-            permits: std::array::from_fn(|_| Semaphore::new(count)),
-            last_read_started: Mutex::new(Instant::now()),
-        }
-    }
+    disk: Arc<DiskMonitor>,
 }
 
 impl Workers {
+    /// One worker for each core and kind, and at least four, so that one client cannot occupy them all.
+    pub(crate) fn new(disk: Arc<DiskMonitor>) -> Workers {
+        let count = std::thread::available_parallelism().map_or(1, usize::from).max(4);
+        Workers {
+            sets: std::array::from_fn(|_| std::array::from_fn(|_| WatchedSemaphore::new(count))),
+            reads: Semaphore::new(count),
+            last_read_started: Mutex::new(Instant::now()),
+            disk,
+        }
+    }
+
+    /// Waits for a worker. Some requests use a file or wait for a replica while they have one, such as
+    /// DeleteRecords and a search by timestamp, so a hung file can take a complete set.
+    async fn acquire(&self, work: Work) -> SemaphorePermit<'_> {
+        // Expensive work may take long by itself, so it counts as stuck only while a disk operation stalls.
+        let is_stuck = |age| {
+            age >= LONG_STALL
+                && self.disk.io.check().iter().any(|operation| operation.elapsed() >= LONG_STALL)
+                && self.disk.stuck_work.is_stuck(IoPurpose::Serving, age)
+        };
+
+        let [earlier @ .., last] = &self.sets[work as usize];
+        for set in earlier {
+            if let Some(permit) = set.unless_stuck(set.permits.acquire(), is_stuck).await {
+                return permit.expect("the semaphore is never closed");
+            }
+        }
+        last.permits.acquire().await.expect("the semaphore is never closed")
+    }
+
     /// Waits for a read worker, for as long as other reads keep getting one.
     ///
     /// Returns `None` if none is free and no read has got one for [`MAX_READ_QUEUE_STALL`]. The caller then
     /// reads without a worker, so that a few hung files do not stop the reads of all others.
     async fn acquire_for_read(&self) -> Option<SemaphorePermit<'_>> {
-        let mut acquire = pin!(self.permits[Work::Read as usize].acquire());
+        let mut acquire = pin!(self.reads.acquire());
         loop {
             let deadline = *self.last_read_started.lock() + MAX_READ_QUEUE_STALL;
             let is_queue_stalled = Instant::now() >= deadline;
@@ -217,8 +243,7 @@ impl Offload {
     /// Waits for a worker, and moves the connection's task to the blocking pool. Drop the permit before
     /// waiting for anything else.
     pub(super) async fn start(&self, work: Work) -> (Offloaded, SemaphorePermit<'_>) {
-        let permit =
-            self.0.workers.permits[work as usize].acquire().await.expect("the semaphore is never closed");
+        let permit = self.0.workers.acquire(work).await;
         (self.leave_network_thread().await, permit)
     }
 
@@ -266,7 +291,17 @@ impl Offload {
 
 #[cfg(test)]
 mod tests {
+    use minikafka_node::{Clock, IoMonitor};
+
     use super::*;
+    use crate::diagnostics::SLOW_APPEND;
+
+    impl Default for Workers {
+        fn default() -> Workers {
+            let io = IoMonitor::new(SLOW_APPEND);
+            Workers::new(Arc::new(DiskMonitor::new(Clock::new(), Arc::default(), io, Duration::MAX)))
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn reads_that_hang_delay_the_others_only_once() {

@@ -55,7 +55,7 @@ impl ReplicaManager {
     /// many reads are.
     fn find_or_start_read(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> Option<ReadResult> {
         let leader = hosted.summary().leader;
-        self.slow_reads.find_or_start(request, leader, |read| {
+        self.slow_reads.find_or_start(request, leader, &self.diagnostics.disk.stuck_work, |read| {
             tokio::spawn(self.shared().run_slow_read(Arc::clone(hosted), read));
         })
     }

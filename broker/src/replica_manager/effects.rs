@@ -4,10 +4,11 @@
 //! The effects of one call are performed in order, after the replica's lock is released. Two threads may thus
 //! perform effects of the same replica at once, so no effect here may depend on the order between calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use minikafka_log_manager::IoPurpose;
 use minikafka_model::{LeaderEpoch, TopicPartition};
 use minikafka_node::spawn_named;
 use minikafka_replication::{Effect, Next, ProduceDone, ReplicaEvent};
@@ -15,13 +16,15 @@ use minikafka_storage::{EpochCheckpoint, SyncUpto};
 use parking_lot::Mutex;
 
 use super::replicas::ReplicaManager;
+use crate::disk_slots::DiskSlots;
 use crate::event::BrokerEvent;
 use crate::partition::Partition;
+use crate::stuck_work::PoolLimits;
 
 /// Threads that write the epoch checkpoints of one metadata change or fetch response.
-const CHECKPOINT_THREADS: usize = 8;
-/// If no checkpoint completes for this long, `perform_all` checks whether the rest may finish in the
-/// background.
+const CHECKPOINT_WRITERS: PoolLimits = PoolLimits { size: 8, max_stuck: 128, purpose: IoPurpose::Serving };
+/// If no checkpoint completes for this long, `perform_all` replaces the writers that are stuck, and checks
+/// whether the rest may finish in the background.
 const CHECKPOINT_WAIT: Duration = Duration::from_millis(250);
 
 /// A `leader-epoch-checkpoint` file to write.
@@ -29,6 +32,43 @@ struct EpochWrite {
     hosted: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     checkpoint: EpochCheckpoint,
+}
+
+/// The checkpoints of one metadata change or fetch response. The threads that write them own it, so the
+/// channel of `results` closes when the last one exits.
+struct EpochWriters {
+    replicas: Arc<ReplicaManager>,
+    /// The checkpoints that no thread has taken yet.
+    queue: Mutex<VecDeque<EpochWrite>>,
+    slots: Arc<DiskSlots>,
+    /// Takes each partition's next fetcher step.
+    results: mpsc::Sender<(TopicPartition, Next)>,
+}
+
+impl EpochWriters {
+    /// Starts a thread for each queued checkpoint, as far as slots are free.
+    fn start_threads(self: Arc<Self>) {
+        let queued = self.queue.lock().len();
+        for slot in (0..queued).map_while(|_| self.slots.try_take()) {
+            let this = Arc::clone(&self);
+            if spawn_named("epoch-writer", move || slot.repeat(|| this.write_next())).is_err() {
+                // No thread could be spawned, so write the checkpoints on this one.
+                while self.write_next() {}
+                return;
+            }
+        }
+    }
+
+    /// Writes one checkpoint. Returns false if none is left.
+    fn write_next(&self) -> bool {
+        let Some(EpochWrite { hosted, leader_epoch, checkpoint }) = self.queue.lock().pop_front() else {
+            return false;
+        };
+        let next = self.replicas.write_epochs(&hosted, leader_epoch, &checkpoint);
+        // The caller may have stopped waiting.
+        let _skipped = self.results.send((hosted.at, next));
+        true
+    }
 }
 
 impl ReplicaManager {
@@ -72,7 +112,16 @@ impl ReplicaManager {
         let mut unfinished: BTreeMap<_, _> =
             to_write.iter().map(|write| (write.hosted.at, Arc::clone(&write.hosted))).collect();
         let mut steps = BTreeMap::new();
-        let results = self.start_writing_epochs(to_write);
+        let (sender, results) = mpsc::channel();
+        let writers = Arc::new(EpochWriters {
+            replicas: self.shared(),
+            queue: Mutex::new(to_write.into()),
+            slots: DiskSlots::new(CHECKPOINT_WRITERS, &self.diagnostics.disk.stuck_work),
+            results: sender,
+        });
+        let running = Arc::downgrade(&writers);
+        writers.start_threads();
+
         loop {
             match results.recv_timeout(CHECKPOINT_WAIT) {
                 Ok((at, next)) => {
@@ -80,6 +129,9 @@ impl ReplicaManager {
                     steps.insert(at, next);
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {
+                    if let Some(writers) = running.upgrade() {
+                        writers.start_threads();
+                    }
                     let may_skip_rest = unfinished.values().all(|hosted| may_skip(hosted));
                     if may_skip_rest {
                         return steps;
@@ -89,34 +141,6 @@ impl ReplicaManager {
                 Err(mpsc::RecvTimeoutError::Disconnected) => return steps,
             }
         }
-    }
-
-    /// Writes the checkpoints on new threads. The channel yields each partition's next fetcher step, and
-    /// closes when all are written.
-    fn start_writing_epochs(&self, checkpoints: Vec<EpochWrite>) -> mpsc::Receiver<(TopicPartition, Next)> {
-        let threads = checkpoints.len().min(CHECKPOINT_THREADS);
-        let queue = Arc::new(Mutex::new(checkpoints.into_iter()));
-        let (sender, results) = mpsc::channel();
-        let this = self.shared();
-
-        let work = move || {
-            // The queue is locked only to take a checkpoint, not while that is written.
-            let take = || queue.lock().next();
-            while let Some(EpochWrite { hosted, leader_epoch, checkpoint }) = take() {
-                let next = this.write_epochs(&hosted, leader_epoch, &checkpoint);
-                // The caller may have stopped waiting.
-                let _skipped = sender.send((hosted.at, next));
-            }
-        };
-
-        for _ in 0..threads {
-            if spawn_named("epoch-writer", work.clone()).is_err() {
-                // No thread could be spawned, so write the checkpoints on this one.
-                work();
-                break;
-            }
-        }
-        results
     }
 
     /// Writes one checkpoint, after which a leader accepts writes and a follower appends the batches that it

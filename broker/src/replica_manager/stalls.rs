@@ -109,10 +109,6 @@ impl ReplicaManager {
 
         let hangs = Arc::new(hangs);
         self.hangs.store(Arc::clone(&hangs));
-        if hangs.oldest.is_some() {
-            // A hung sync does not count towards the flusher's limit, so a queued sync may be able to start.
-            self.flushes.changed.notify_one();
-        }
         hangs
     }
 

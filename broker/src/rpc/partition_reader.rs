@@ -8,8 +8,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use minikafka_log_manager::IoPurpose;
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_node::{Clock, Faults, IoKind};
 use minikafka_proto::replica::{Diverging, PartitionData};
@@ -21,11 +22,12 @@ use crate::diagnostics::Diagnostics;
 use crate::error_code::HasErrorCode;
 use crate::partition::{Partition, ReplicaGuard};
 use crate::replica_manager::ReplicaManager;
+use crate::stuck_work::{PoolLimits, STUCK_CHECK_INTERVAL};
 
 /// How long a response waits for the read of one partition.
 const READ_WAIT: Duration = Duration::from_millis(100);
-/// With this many reads postponed, the whole disk counts as slow, and the stream waits for each read.
-const MAX_POSTPONED: usize = 16;
+/// How many reads are postponed. Beyond that the whole disk counts as slow, and the stream waits for each read.
+const POSTPONED: PoolLimits = PoolLimits { size: 16, max_stuck: 64, purpose: IoPurpose::Serving };
 /// The most bytes that are read at once, unless a single batch is larger.
 const PIECE_BYTES: usize = 4 << 20;
 
@@ -95,7 +97,15 @@ impl Turn {
 struct PostponedRead {
     /// The turn that started the read.
     turn: Turn,
+    started: Instant,
     result: oneshot::Receiver<Outcome>,
+}
+
+impl PostponedRead {
+    /// The start of the read. A finished read counts as new, because it is not stuck.
+    fn running_since(&self) -> Instant {
+        if self.result.is_empty() { self.started } else { Instant::now() }
+    }
 }
 
 /// Reads partitions for one stream.
@@ -155,23 +165,25 @@ impl PartitionReader {
 
         // `slow_time` is `None` unless reads of this partition's files are known to be slow.
         let is_likely_quick = planned.is_some() && hosted.slow_time(IoKind::Read).is_none();
+        let started = Instant::now();
         let mut result = self.read_in_background(Arc::clone(&hosted), turn, planned);
-        let is_whole_disk_slow = self.postponed.len() >= MAX_POSTPONED;
-        // Wait without a limit if too many reads are postponed already, briefly if the read should be quick,
-        // and not at all otherwise.
-        let received = if is_whole_disk_slow {
-            hosted.unless_suspended(&mut result).await
-        } else if is_likely_quick {
-            timeout(READ_WAIT, &mut result).await.ok()
-        } else {
-            None
-        };
 
-        let Some(outcome) = received else {
-            self.postponed.insert(turn.at, PostponedRead { turn, result });
-            return None;
-        };
-        outcome.ok()
+        // Wait briefly if the read should be quick, and then for as long as too many reads are postponed.
+        if is_likely_quick && let Ok(outcome) = timeout(READ_WAIT, &mut result).await {
+            return outcome.ok();
+        }
+        while !self.may_postpone() && !hosted.is_suspended() {
+            if let Ok(outcome) = timeout(STUCK_CHECK_INTERVAL, &mut result).await {
+                return outcome.ok();
+            }
+        }
+        self.postponed.insert(turn.at, PostponedRead { turn, started, result });
+        None
+    }
+
+    fn may_postpone(&self) -> bool {
+        let running = self.postponed.values().map(PostponedRead::running_since);
+        self.context.diagnostics.disk.stuck_work.has_room(POSTPONED, running)
     }
 
     /// Continues a large read. Returns `None` if the disk is slow or fails. The response then goes out with

@@ -15,10 +15,11 @@ use crate::diagnostics::{Diagnostics, DiskMonitor};
 use crate::disk_watchdog::DiskWatchdog;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager, Truncations};
+use crate::hangs::io_timeout;
 use crate::http::{BrokerHttp, Gauges, StateReader};
 use crate::kafka::{
     Authorizer, FetchHandler, FetchSessions, Interceptor, KafkaApis, ProduceHandler, QuotaManager,
-    ResponseBudget,
+    ResponseBudget, Workers,
 };
 use crate::log_maintenance::LogMaintenance;
 use crate::metadata_cache::MetadataCache;
@@ -75,7 +76,7 @@ impl Components {
 
         let faults = Arc::clone(&settings.fault_table);
         let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
-        let disk = DiskMonitor::new(clock, Arc::clone(&faults), io);
+        let disk = DiskMonitor::new(clock, Arc::clone(&faults), io, io_timeout(&settings));
         let diagnostics = Arc::new(Diagnostics::new(id, clock, settings.event_order.clone(), disk));
         let scheduler = Scheduler::new(Arc::clone(&diagnostics.disk), settings.front_threads);
         let replicas = ReplicaManager::new(
@@ -101,7 +102,7 @@ impl Components {
             replicas: Arc::clone(&replicas),
             diagnostics: Arc::clone(&diagnostics),
             faults: Arc::clone(&faults),
-            truncations: Truncations::default(),
+            truncations: Truncations::new(&diagnostics.disk.stuck_work),
         });
         let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
 
@@ -179,7 +180,7 @@ impl Components {
             shares: Arc::clone(&self.shares),
             forwarder,
             producer_ids,
-            workers: Arc::default(),
+            workers: Arc::new(Workers::new(Arc::clone(&self.diagnostics.disk))),
             quotas: Arc::new(QuotaManager::new(
                 &self.settings,
                 self.clock,

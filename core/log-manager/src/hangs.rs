@@ -8,7 +8,8 @@
 //! This file only classifies the operations. The broker acts on the result:
 //!
 //! - While a replica's file is slow, or hangs and the replica is not replaced yet, a fetch leaves that
-//!   partition out and returns the others. Up to eight slow followers get a fetcher thread of their own.
+//!   partition out and returns the others. A slow follower gets a fetcher thread of its own.
+//! - Work that is *stuck* ([`SlowIo::is_stuck`]) gives up its place in a pool of threads.
 //! - Once a replica is replaced, it stops fetching, and the connection whose request hangs is closed. If the
 //!   replica is elected again while it still hangs, requests fail with `KAFKA_STORAGE_ERROR`.
 //! - While the creation, deletion or repair of a log hangs, or a checkpoint write for one of these, the
@@ -29,6 +30,8 @@ use minikafka_model::{BrokerId, Mono, TopicPartition, seeded_bug};
 
 use crate::config::SeededBug;
 
+/// Once a disk operation has taken this long, the broker keeps other partitions from waiting behind it.
+pub const LONG_STALL: Duration = Duration::from_millis(500);
 /// The sync or removal of a complete segment gets this many times the timeout.
 const BULK_FACTOR: u32 = 6;
 /// An operation that takes this long makes its disk count as unreliable.
@@ -65,6 +68,18 @@ impl SlowIo {
     pub fn has_timed_out(&self, timeout: Duration) -> bool {
         let factor = if self.purpose == IoPurpose::Bulk { BULK_FACTOR } else { 1 };
         self.elapsed / factor >= timeout
+    }
+
+    /// Whether other work should go on beside this operation instead of waiting for it. `quick_probe_age` is
+    /// the time since the end of the last probe that took less than [`LONG_STALL`].
+    ///
+    /// A stall alone is not enough. On a disk that is slow as a whole, more operations at once would make each
+    /// of them slower, until they all time out. But if a probe returns quickly during the stall, only some
+    /// files are slow, and the disk can serve the others.
+    pub fn is_stuck(&self, timeout: Duration, quick_probe_age: Option<Duration>) -> bool {
+        let at_probe =
+            quick_probe_age.map(|age| SlowIo { elapsed: self.elapsed.saturating_sub(age), ..*self });
+        self.has_timed_out(timeout) || at_probe.is_some_and(|then| then.has_timed_out(LONG_STALL))
     }
 }
 
@@ -193,6 +208,20 @@ mod tests {
         assert_eq!(hung(&[(IoPurpose::Scan, 600)]), none);
         assert_eq!(hung(&[(IoPurpose::Probe, 600)]), none);
         assert_eq!(hung(&[(IoPurpose::Scan, 10), (IoPurpose::Probe, 9)]), [0, 1]);
+    }
+
+    #[test]
+    fn an_operation_is_stuck_after_its_timeout_or_a_quick_probe_during_its_stall() {
+        let is_stuck = |purpose, elapsed_ms, probe_age_ms: Option<u64>| {
+            let operation = SlowIo { purpose, partition: None, elapsed: Duration::from_millis(elapsed_ms) };
+            operation.is_stuck(TIMEOUT, probe_age_ms.map(Duration::from_millis))
+        };
+        assert!(!is_stuck(IoPurpose::Serving, 8999, None));
+        assert!(is_stuck(IoPurpose::Serving, 9000, None));
+        assert!(!is_stuck(IoPurpose::Serving, 8000, Some(7501)));
+        assert!(is_stuck(IoPurpose::Serving, 600, Some(100)));
+        assert!(!is_stuck(IoPurpose::Bulk, 2999, Some(0)));
+        assert!(is_stuck(IoPurpose::Bulk, 3000, Some(0)));
     }
 
     #[test]

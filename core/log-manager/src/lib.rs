@@ -81,7 +81,7 @@ mod topic_settings;
 pub use backlog::{DiskBacklog, Waiting};
 pub use config::{LogManagerConfig, SeededBug};
 pub use event::{LogEvent, RepairStage, RepairStatus};
-pub use hangs::{DiskHistory, FoundHangs, IoPurpose, SlowIo, find_hangs, is_replaced};
+pub use hangs::{DiskHistory, FoundHangs, IoPurpose, LONG_STALL, SlowIo, find_hangs, is_replaced};
 pub use manager::{CleanerStats, LogManager};
 pub use metadata::RegisteredImage;
 pub use metadata_checkpoint::{METADATA_CHECKPOINT, MetadataWentBack};
