@@ -90,7 +90,7 @@ impl Follower {
 
     fn follow(&mut self, leader: i32, epoch: i32) {
         self.leader_epoch = LeaderEpoch(epoch);
-        let metadata = PartitionMetadata {
+        let partition = PartitionMetadata {
             adding: self.is_being_added.then_some(ME).into_iter().collect(),
             needed_by_reassignment: Default::default(),
             replicas: self.replicas.iter().copied().map(BrokerId).collect(),
@@ -100,7 +100,14 @@ impl Follower {
             partition_epoch: PartitionEpoch(epoch),
             recovery: Recovery::Recovered,
         };
-        self.replica.metadata(NOW, &metadata, &Brokers::new(), &mut Vec::new());
+        let log_config = LogConfig { compact: self.is_compacted, ..LogConfig::default() };
+        let metadata = ReplicaMetadata {
+            partition,
+            brokers: Arc::default(),
+            config: ReplicaConfig::default(),
+            log_config,
+        };
+        self.replica.metadata(NOW, metadata, &mut Vec::new());
     }
 
     /// Applies a response with the batches at these offsets, and returns the log end.
