@@ -11,7 +11,7 @@
 //! them. Otherwise they go through `produce.rs` one by one. The outcomes are the same either way, except that
 //! a full disk refuses all batches of a shared write if one does not fit.
 
-use minikafka_model::batch::BatchHeader;
+use minikafka_model::batch::{Batch, BatchHeader};
 use minikafka_model::{LeaderEpoch, Mono, Now, Offset, Ticket};
 use minikafka_storage::{LogError, ProducerVerdict};
 
@@ -166,6 +166,13 @@ impl Leader {
         let are_in_sequence = log.producers().validate(first) == ProducerVerdict::Accept
             && headers().zip(headers().skip(1)).all(|(previous, next)| continues_sequence(previous, next));
         if !are_in_sequence {
+            return false;
+        }
+
+        // `fits_active_segment` needs to know which timestamps the batches will have.
+        let needs_append_time =
+            writes().any(|write| write.batch.as_ref().is_ok_and(Batch::needs_append_time));
+        if needs_append_time && !replica.config.log_append_time {
             return false;
         }
 

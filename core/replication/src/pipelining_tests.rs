@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use minikafka_model::batch::{Batch, BatchBuilder, CheckRules, CompressionType, ProducerStamp};
+use minikafka_model::batch::{
+    Batch, BatchBuilder, CheckRules, CompressionType, ProducerStamp, TimestampType,
+};
 use minikafka_model::*;
 use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk};
 
@@ -186,6 +188,23 @@ fn a_new_leader_holds_every_write_until_its_epoch_is_on_disk() {
         replica.produce(NOW, &mut writes, &mut Vec::new());
         assert_eq!(replica.bounds().unwrap().log_end, Offset(count as i64));
     }
+}
+
+#[test]
+fn a_batch_whose_timestamps_were_not_checked_gets_the_brokers_time() {
+    let (mut replica, _) = leader(&[1, 2]);
+    let mut builder = BatchBuilder::new();
+    builder.push(i64::MAX / 2, None, None, &[]);
+    let received = Batch::from_client(builder.finish(CompressionType::None, None).unwrap()).unwrap();
+
+    // The replica still has `CreateTime`.
+    let rules = CheckRules { timestamp_type: TimestampType::LogAppendTime, ..CheckRules::default() };
+    let mut write = Write::Plain(Acks::Leader).in_turn(0);
+    write.produce.batch = received.check(&rules, NOW.wall);
+
+    let produced = replica.produce(NOW, &mut vec![write], &mut Vec::new());
+    let [Ok(Produced::Done(written))] = produced[..] else { panic!("{produced:?}") };
+    assert_eq!(written.log_append_time, Some(NOW.wall));
 }
 
 #[test]

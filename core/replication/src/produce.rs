@@ -155,7 +155,9 @@ impl ReplicaState {
         batch: Batch<Checked>,
         base_offset: Offset,
     ) -> (Batch<Assigned>, Written) {
-        let log_append_time = self.config.log_append_time.then_some(now.wall);
+        // The batch was checked outside the replica's lock, perhaps by the settings of another image.
+        let is_stamped = self.config.log_append_time || batch.needs_append_time();
+        let log_append_time = is_stamped.then_some(now.wall);
         let batch = batch.assign(base_offset, self.leader_epoch, log_append_time);
 
         let last_offset = batch.header().last_offset();

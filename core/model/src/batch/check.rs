@@ -147,7 +147,8 @@ impl Batch<Received> {
             }
             Some(target) => recompress(&header, payload, target, max_timestamp, rules),
         };
-        checked.map(|batch| Batch { trace, ..batch })
+        let needs_append_time = rules.timestamp_type == TimestampType::LogAppendTime;
+        checked.map(|batch| Batch { trace, needs_append_time, ..batch })
     }
 }
 

@@ -39,6 +39,7 @@ pub struct Batch<Stage> {
     pub(super) bytes: Bytes,
     pub(super) header: BatchHeader,
     pub(super) trace: Option<TraceId>,
+    pub(super) needs_append_time: bool,
     pub(super) stage: PhantomData<Stage>,
 }
 
@@ -57,7 +58,7 @@ impl<Stage> Batch<Stage> {
     }
 
     pub(super) fn from_parts(bytes: Bytes, header: BatchHeader) -> Batch<Stage> {
-        Batch { bytes, header, trace: None, stage: PhantomData }
+        Batch { bytes, header, trace: None, needs_append_time: false, stage: PhantomData }
     }
 }
 
@@ -65,6 +66,12 @@ impl Batch<Checked> {
     /// The first sampled trace id among the records, if any.
     pub fn trace(&self) -> Option<TraceId> {
         self.trace
+    }
+
+    /// Whether the batch was checked for a topic with `LogAppendTime`. Its own timestamps are then unchecked,
+    /// so it must get the broker's time, whatever the setting has become since.
+    pub fn needs_append_time(&self) -> bool {
+        self.needs_append_time
     }
 
     /// Assigns the offset and epoch, in place if the bytes are not shared. `log_append_time` replaces the
