@@ -10,7 +10,7 @@
 //!
 //! | The cut | Files | Deleted by |
 //! |---|---|---|
-//! | Begins below the high watermark, or that proves nothing ([`Cut::may_be_committed`]) | `OFFSET.N.torn` | The operator |
+//! | Begins below the high watermark, or [`Cut::may_be_committed`] is set | `OFFSET.N.torn` | The operator |
 //! | Any other, as in most failovers | `OFFSET.N.unconfirmed.torn` | The broker (`unconfirmed_tails.rs`) |
 
 use std::path::PathBuf;
