@@ -337,8 +337,15 @@ impl Checker {
             let partition = self.partitions.get_mut(at).expect("brokers host only committed partitions");
             partition.check(|it| {
                 let end = it.end();
-                // A replica that is being added may discard the log of an earlier assignment.
-                if broker.image.partition(*at).is_some_and(|state| state.adding.contains(&broker.id)) {
+                // A replica that is being added may discard the log of an earlier assignment. One that cannot
+                // be elected may start its copy of a compacted log again.
+                let is_added =
+                    broker.image.partition(*at).is_some_and(|state| state.adding.contains(&broker.id));
+                let is_electable =
+                    self.quorum.image.partition(*at).is_some_and(|state| {
+                        state.isr.contains(&broker.id) || state.elr.contains(&broker.id)
+                    });
+                if is_added || (self.cx.workload.compacts && !is_electable) {
                     it.forget_if_empty(broker.id, hosted);
                 }
                 it.inspect(self.cx.now(), broker.id, hosted)?;

@@ -77,8 +77,11 @@ pub(crate) fn copy_from_two_leaders(cause: Cause, restarts: bool) -> Schedule {
             run.crash(copier)?;
         }
         run.stop(1)?;
-        run.heal()?;
-        run.until("the copy is in sync", |it| it.isr().contains(&copier))?;
+        run.reconnect();
+        if restarts {
+            run.start(copier)?;
+        }
+        run.until("the copy is in sync", |it| it.isr().contains(&copier) && it.leader() != Some(1))?;
         run.expect("the key is deleted", |it| !it.has_record(copier, VALUE))
     })
 }
