@@ -146,6 +146,8 @@ pub struct BrokerLifecycle {
     phase: Phase,
     /// The number of registration requests sent so far.
     attempt: u64,
+    /// Whether the latest of them waits for its response.
+    registration_in_flight: bool,
     /// The last error code with which a controller refused the registration.
     last_registration_error: Option<ErrorCode>,
     /// How far the broker has applied the metadata.
@@ -201,6 +203,7 @@ impl BrokerLifecycle {
             started: now,
             phase: Phase::Registering,
             attempt: 0,
+            registration_in_flight: false,
             last_registration_error: None,
             metadata_offset: None,
             registration: None,
@@ -340,11 +343,19 @@ impl BrokerLifecycle {
 
     /// Sends the next registration attempt if it is due, or gives up after the registration timeout.
     fn maybe_register(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
-        if now >= self.registration_deadline() {
+        if self.stopping.is_some() {
+            // The controller may accept the attempt in flight. A broker that exited without learning its new
+            // epoch would store the old one, and the controller would take its next start for an unclean one.
+            let waits_until = self.next_send_at.min(self.registration_deadline());
+            if !self.registration_in_flight || now >= waits_until {
+                self.end(ShutDown::NotRegistered, out);
+            }
+        } else if now >= self.registration_deadline() {
             self.phase = Phase::Ended;
             out.push(LifecycleEffect::GiveUp { last: self.last_registration_error });
         } else if now >= self.next_send_at {
             self.attempt += 1;
+            self.registration_in_flight = true;
             self.next_send_at = now.after(self.config.heartbeat_interval);
             out.push(LifecycleEffect::Register { attempt: self.attempt });
         }
@@ -397,7 +408,11 @@ impl BrokerLifecycle {
             }
             Err(code) => {
                 self.last_registration_error = code.or(self.last_registration_error);
+                self.registration_in_flight &= attempt != self.attempt;
                 out.push(LifecycleEffect::RegistrationFailed { attempt, code });
+                if self.stopping.is_some() {
+                    self.tick(now, out);
+                }
             }
         }
     }
@@ -440,7 +455,7 @@ impl BrokerLifecycle {
         self.stopping = Some(Stopping { since: now, last_response: now });
         match self.phase {
             Phase::Registered(_) => self.heartbeat_now(now, out),
-            Phase::Registering | Phase::Ended => self.end(ShutDown::NotRegistered, out),
+            Phase::Registering | Phase::Ended => self.tick(now, out),
         }
     }
 

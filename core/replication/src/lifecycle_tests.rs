@@ -129,9 +129,36 @@ fn without_a_quorum_the_shutdown_is_bounded() {
 fn an_unregistered_broker_exits_immediately() {
     let mut it = Fixture::new();
     it.lifecycle.tick(at(0), &mut it.out);
+    it.lifecycle.registered(at(1), 1, Err(None), &mut it.out);
     it.took();
     it.lifecycle.shut_down(at(5), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::ShutDownNow(ShutDown::NotRegistered)]);
+}
+
+#[test]
+fn a_shutdown_waits_for_the_registration_in_flight() {
+    let stopping = || {
+        let mut it = Fixture::new();
+        it.lifecycle.tick(at(0), &mut it.out);
+        it.took();
+        it.lifecycle.shut_down(at(5), &mut it.out);
+        assert_eq!(it.took(), []);
+        it
+    };
+    let not_registered = LifecycleEffect::ShutDownNow(ShutDown::NotRegistered);
+
+    let mut it = stopping();
+    it.lifecycle.registered(at(10), 1, Ok(EPOCH), &mut it.out);
+    assert_eq!(wants(it.took().last()), (true, true));
+
+    let mut it = stopping();
+    it.lifecycle.registered(at(10), 1, Err(None), &mut it.out);
+    assert_eq!(it.took().last(), Some(&not_registered));
+
+    let mut it = stopping();
+    assert_eq!(it.lifecycle.next_wake(), Some(at(2000)));
+    it.lifecycle.tick(at(2000), &mut it.out);
+    assert_eq!(it.took(), [not_registered], "no other attempt follows");
 }
 
 #[test]

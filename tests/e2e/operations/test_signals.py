@@ -1,5 +1,6 @@
 """The first SIGTERM stops a node cleanly, and the second ends it, also while it starts or closes its logs."""
 
+import json
 import os
 import shutil
 import signal
@@ -72,6 +73,23 @@ def test_a_signal_during_the_start_stops_the_node_cleanly(c, entry):
     pipe.read_bytes()
     assert node.gone(60) == 0
     assert (node.data / MARKER).exists() == (entry in BROKERS)
+
+
+def test_a_signal_during_the_registration_leaves_the_new_broker_epoch_in_the_marker(c):
+    """With the previous epoch, the controller would take the next start for one after a crash."""
+    controller = c.add("controller")
+    node = c.add("broker", {"broker.heartbeat.interval.ms": 60_000, "broker.session.timeout.ms": 600_000})
+    node.stop()
+    (node.data / "server.log").write_text("")
+    before = json.loads((node.data / MARKER).read_text())["brokerEpoch"]
+
+    controller.signal(signal.SIGSTOP)
+    start(node, "broker")
+    wait("it has the directory", lambda: not (node.data / MARKER).exists())
+    terminate(node, "Starting controlled shutdown")
+    controller.signal(signal.SIGCONT)
+    assert node.gone(60) == 0
+    assert json.loads((node.data / MARKER).read_text())["brokerEpoch"] > before
 
 
 @pytest.mark.parametrize("entry", ["broker", "controller", "container"])
