@@ -1,6 +1,6 @@
-//! Stores the list of logs that may lack committed records, so that the broker still distrusts them after a
-//! restart. A log on the list is *marked*. There are two lists, each in a file of its own: the *superseded*
-//! logs (`manager/former_directory.rs`) and the *new* logs (`manager/new_directory.rs`).
+//! Stores a list of logs that the broker has doubts about, so that the doubts outlast a restart. A log on the
+//! list is *marked*. There are three lists, each in a file of its own: the *superseded* logs
+//! (`manager/former_directory.rs`), the *new* logs (`manager/new_directory.rs`) and the *restored* logs.
 //!
 //! Each log stays in its file until it is in sync, or has been compared with all other replicas.
 
@@ -18,6 +18,8 @@ use crate::io_error::io_error;
 pub(crate) const SUPERSEDED_LOGS: &str = "minikafka-superseded-logs";
 /// The file of the logs that the broker has started without.
 pub(crate) const NEW_LOGS: &str = "minikafka-new-logs";
+/// The file of the logs that have grown while the broker was stopped, because files were copied over them.
+pub(crate) const RESTORED_LOGS: &str = "minikafka-restored-logs";
 /// The partition index of the *owner entry*, which records the log directory in which the marks were made.
 /// The entry has the form of a mark, with the directory id in place of the topic id. That keeps the file
 /// readable for release 0.6.0, which takes it for the mark of a log that it does not have, and drops it.

@@ -32,6 +32,11 @@ impl Replica {
         }
     }
 
+    /// Whether some of the restored records are not known to be committed yet.
+    pub fn has_restored_tail(&self) -> bool {
+        self.state().is_some_and(|state| state.high_watermark < state.restored_end)
+    }
+
     /// Applies the leader's log bounds, which [`Next::AskBounds`] requested after OFFSET_OUT_OF_RANGE.
     /// `generation` is the fetch generation of that request. Returns the fetcher's next step.
     pub fn leader_bounds(

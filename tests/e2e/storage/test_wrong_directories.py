@@ -183,8 +183,12 @@ def test_an_outdated_copy_of_the_last_leader_hands_over(c):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_joined", [False, True], ids=["new", "in-sync"])
-def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined):
+@pytest.mark.parametrize(
+    ("has_joined", "restart"),
+    [(False, None), (True, None), (True, "stop"), (True, "kill")],
+    ids=["new", "in-sync", "stopped-again", "killed"],
+)
+def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined, restart):
     older = shutil.copytree(c.brokers[1].data / "t-0", c.data / "older")
     produce(c, "t", VALUES[100:])
     barrier.await_replicas(c, in_sync=True)
@@ -207,8 +211,16 @@ def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined)
         follower.stop()
     else:
         wait("the partition goes on", lambda: len(c.partition("t", at=leader.id)["isr"]) == 2)
+    others = [it for it in c.brokers.values() if it is not follower] if restart else []
+    for other in others:
+        other.stop()
     restore(follower, volumes[follower.id] / "t-0")
+    if restart:
+        getattr(follower, restart)()
+        for broker in [*others, follower]:
+            start(broker)
 
     [tail] = wait("the tail is kept", lambda: list(follower.data.glob("t-0/*.torn")))
     assert tail.name == f"{100:020}.0.torn"
     await_explanation(c, "it truncated a restored log from offset 200 to 100", "t --verbose")
+    wait("the mark is gone", lambda: not (follower.data / "minikafka-restored-logs").exists())

@@ -77,7 +77,7 @@ impl<H: Clone> LogManager<H> {
         seeded_bug!(self.config, NewLogsNotSaved => return self.has_saved_marks.store(true, Ordering::Release));
 
         let mut are_durable = true;
-        for marks in [&mut logs.superseded, &mut logs.new_logs] {
+        for marks in [&mut logs.superseded, &mut logs.new_logs, &mut logs.restored] {
             if let Err(error) = marks.save(&*self.store.disk) {
                 self.directory_error(rt, &error);
             }

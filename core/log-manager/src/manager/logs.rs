@@ -52,6 +52,9 @@ pub(super) struct Logs<H> {
     /// The replicated logs that were absent at start-up, but may still exist on a previous disk
     /// (`new_directory.rs`). A log stays here until it is in sync.
     pub(super) new_logs: MarkedLogs,
+    /// The logs that the operator has copied files over. A log stays here until its restored records are
+    /// committed or truncated. See `Replica::mark_records_restored`.
+    pub(super) restored: MarkedLogs,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     pub(super) orphaned_copies: Vec<PathBuf>,
     /// Directories of no assigned replica that have yet to be renamed. Their names are not free for new logs.
@@ -115,6 +118,7 @@ impl<H> Logs<H> {
             outdated_since: None,
             superseded: MarkedLogs::default(),
             new_logs: MarkedLogs::default(),
+            restored: MarkedLogs::default(),
             orphaned_copies: Vec::new(),
             leaving: BTreeMap::new(),
             closing: Vec::new(),

@@ -58,6 +58,8 @@ struct LogProvenance {
     is_superseded: bool,
     /// The log was absent at a start of the broker, and has not been in sync since (`new_directory.rs`).
     is_new: bool,
+    /// The log has grown while its broker was stopped, so the operator has copied files over it.
+    is_restored: bool,
     /// This broker will be elected even if its log has lost records, because it is the last known leader or
     /// the only member of the ISR.
     leads_next: bool,
@@ -145,6 +147,10 @@ impl<H: Clone> LogManager<H> {
                 copying.opened(&Lineage::of(log));
             }
             replicas.push(self.new_replica(rt, logs, plan, result));
+        }
+
+        if !logs.restored.is_durable() {
+            self.save_marks(rt, logs);
         }
 
         // The directories may be new ones, so their assignment checkpoints must be written again.
@@ -268,6 +274,12 @@ impl<H: Clone> LogManager<H> {
         plan: &OpenPlan,
         opened: Opened,
     ) -> Replica {
+        if let Opened::Healthy { log, .. } | Opened::Damaged { log, .. } = &opened
+            && plan.end_at_shutdown.is_some_and(|end| log.end_offset() > end)
+        {
+            logs.restored.extend(&[plan.at].into());
+        }
+
         let provenance = self.provenance(logs, plan);
         let (log, Defect { severity, reason }) = match opened {
             Opened::Healthy { log, change, leftovers, cut_batches, .. } => {
@@ -336,6 +348,7 @@ impl<H: Clone> LogManager<H> {
                 || (logs.is_older_copy(plan.at) && (has_files || replaces_absent_log)),
             is_superseded: logs.superseded.contains(plan.at),
             is_new,
+            is_restored: logs.restored.contains(plan.at),
             leads_next,
             others_will_follow,
         }
@@ -396,14 +409,13 @@ impl<H: Clone> LogManager<H> {
     fn online_replica(&self, plan: &OpenPlan, provenance: LogProvenance, log: Log) -> Replica {
         let config = plan.settings.replica.clone();
         let is_shortened = log.end_offset() < plan.committed;
-        // The operator has copied files over a log that has grown while its broker was stopped.
-        let has_grown = plan.end_at_shutdown.is_some_and(|end| log.end_offset() > end);
         let mut replica = Replica::new(plan.at, self.config.broker, log, provenance.high_watermark, config);
 
         if is_shortened {
             replica.mark_shortened();
         }
-        if has_grown || provenance.is_new || provenance.is_older_copy || provenance.is_superseded {
+        if provenance.is_restored || provenance.is_new || provenance.is_older_copy || provenance.is_superseded
+        {
             replica.mark_records_restored();
         }
         if provenance.is_older_copy {

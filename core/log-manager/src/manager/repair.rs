@@ -130,7 +130,7 @@ impl<H: Clone> LogManager<H> {
 
     /// Removes the marks that put a log under suspicion at start-up, once the log leads or has caught up. A
     /// log is marked if it may come from a backup (an *older copy*), is in a log directory that the broker
-    /// had left for another (*superseded*), or was absent (*new*).
+    /// had left for another (*superseded*), was absent (*new*), or has grown (*restored*).
     ///
     /// When the last older copy is unmarked, this also removes the evidence that would make the next start
     /// mark the logs again: the stale clean shutdown marker, and the old broker epoch in the history file.
@@ -148,6 +148,14 @@ impl<H: Clone> LogManager<H> {
             older_copies.retain(is_pending);
         }
         self.forget_synced_new_logs(rt, logs);
+
+        let has_restored_tail = |hosted: &Hosted<H>| {
+            rt.is_stalled(&hosted.handle)
+                || rt.update(&hosted.handle, |replica, _| replica.has_restored_tail())
+        };
+        logs.restored.retain(|at| {
+            logs.unhealthy.contains_key(at) || logs.hosted.get(at).is_some_and(has_restored_tail)
+        });
 
         self.save_marks(rt, logs);
         if logs.older_copies.as_ref().is_some_and(BTreeSet::is_empty) {

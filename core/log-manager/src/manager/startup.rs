@@ -54,6 +54,7 @@ impl<H: Clone> LogManager<H> {
             is_older_copy: has_stale_marker,
             mut superseded,
             mut new_logs,
+            mut restored,
             mut partitions,
             damaged,
             events,
@@ -116,6 +117,9 @@ impl<H: Clone> LogManager<H> {
             new_logs.drop_if_foreign();
         }
         mark_new_logs(&mut new_logs, &sources, &replicated(), wiped || is_on_former_directory);
+        if restored.is_damaged() {
+            restored.extend(&replicated());
+        }
         let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
         let older_copies = if is_older_copy { Some(replicated()) } else { None };
 
@@ -136,6 +140,7 @@ impl<H: Clone> LogManager<H> {
             outdated_since,
             superseded,
             new_logs,
+            restored,
             leaving: strays,
             ..Logs::new(self.config.broker, image)
         };

@@ -28,7 +28,7 @@ use minikafka_storage::{
 use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::LogEvent;
 use crate::io_error::io_error;
-use crate::marked_logs::{MarkedLogs, NEW_LOGS, SUPERSEDED_LOGS};
+use crate::marked_logs::{MarkedLogs, NEW_LOGS, RESTORED_LOGS, SUPERSEDED_LOGS};
 pub(crate) use open_log::{Opened, Source, restored_reason, shortened_reason};
 
 /// An operator creates this file in a partition's directory to have the log truncated at its first damage.
@@ -68,6 +68,8 @@ pub(crate) struct Inventory {
     pub(crate) superseded: MarkedLogs,
     /// The logs that the broker has started without, and that have not been in sync since.
     pub(crate) new_logs: MarkedLogs,
+    /// The logs with restored records that are not known to be committed.
+    pub(crate) restored: MarkedLogs,
     /// The `TOPIC-PARTITION` directories.
     pub(crate) partitions: BTreeMap<CheckpointName, PartitionDir>,
     /// The `*-delete` directories.
@@ -100,6 +102,7 @@ impl Store {
         // marker in place.
         let superseded = MarkedLogs::read(&*disk, path, SUPERSEDED_LOGS)?;
         let mut new_logs = MarkedLogs::read(&*disk, path, NEW_LOGS)?;
+        let restored = MarkedLogs::read(&*disk, path, RESTORED_LOGS)?;
 
         // Each pass renames one malformed file that the broker can do without.
         let mut events = Vec::new();
@@ -140,6 +143,7 @@ impl Store {
             is_older_copy: contents.stale_marker.is_some(),
             superseded,
             new_logs,
+            restored,
             partitions: partitions.collect(),
             deleted: contents.deleted,
             damaged: directory.damaged_copies()?,
