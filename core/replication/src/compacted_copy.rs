@@ -51,7 +51,7 @@ impl ReplicaState {
         self.log.set_copy_source(source)
     }
 
-    /// Records that the log has reached the leader's high watermark.
+    /// Records that the log is no unfinished copy: it has reached the leader's high watermark, or is empty.
     pub(crate) fn finish_copy(&mut self) -> Result<(), LogError> {
         self.has_unknown_source = false;
         self.log.set_copy_source(None)
@@ -110,9 +110,14 @@ impl ReplicaState {
     ) -> Result<(), LogError> {
         let old_end = self.log.end_offset();
         self.truncate_fully_at(leader_start, now, out)?;
+        self.finish_copy()?;
         self.predates_assignment = false;
         self.is_older_copy = false;
-        out.push(Effect::Emit(ReplicaEvent::StartedAnew { from: old_end, at: leader_start }));
+        out.push(Effect::Emit(ReplicaEvent::StartedAnew {
+            from: old_end,
+            at: leader_start,
+            after_compaction: true,
+        }));
         Ok(())
     }
 }

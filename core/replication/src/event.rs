@@ -144,6 +144,8 @@ pub enum ReplicaEvent {
         from: Offset,
         /// The leader's log start.
         at: Offset,
+        /// Whether the cause is compaction on the leader. Otherwise the log ended before the leader's start.
+        after_compaction: bool,
     },
     /// The leader returned a fetch error.
     FetchError {
@@ -281,9 +283,12 @@ impl fmt::Display for ReplicaEvent {
                     let unless = if *awaits_followers { " unless a follower has them" } else { "" };
                     write!(
                         f,
-                        ". The election was UNCLEAN: committed records from offset {epoch_start} are \
-                         lost{unless}, and those from offset {high_watermark} may be lost"
+                        ". The election was UNCLEAN: any committed records from offset {epoch_start} on are \
+                         lost{unless}"
                     )?;
+                    if high_watermark < epoch_start {
+                        write!(f, ", and those from offset {high_watermark} on may be lost")?;
+                    }
                 }
                 Ok(())
             }
@@ -369,11 +374,15 @@ impl fmt::Display for ReplicaEvent {
                     String::new()
                 }
             ),
-            ReplicaEvent::StartedAnew { from, at } => {
+            ReplicaEvent::StartedAnew { from, at, after_compaction } => {
                 write!(
                     f,
                     "Truncated fully from {from}: the log restarts at the leader's log start offset {at}"
-                )
+                )?;
+                if *after_compaction {
+                    f.write_str(", because compaction may have removed tombstones or markers that it lacks")?;
+                }
+                Ok(())
             }
             ReplicaEvent::FetchError { code, reason, leader, leader_epoch } => {
                 let name = ErrorCode::from_code(*code).map_or("unknown error", ErrorCode::name);

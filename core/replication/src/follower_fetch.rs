@@ -61,6 +61,8 @@ pub enum FollowerFetchResult {
     Later {
         /// The current log bounds.
         bounds: Bounds,
+        /// Whether the follower has caught up lately. Writes then wait for it even outside the ISR.
+        was_caught_up: bool,
     },
     /// An offset update: no records, but the high watermark or the log start moved.
     News {
@@ -150,7 +152,7 @@ impl Leader {
             FetchPosition::Valid => {
                 self.update_follower_state(replica, now, fetch, out);
                 self.throttled.remove(&fetch.broker);
-                self.read_or_park(replica, fetch, out)
+                self.read_or_park(replica, now, fetch, out)
             }
             FetchPosition::Diverging(divergence) => {
                 seeded_bug!(replica.config, DivergingCounts => self.update_follower_state(replica, now, fetch, out));
@@ -202,16 +204,17 @@ impl Leader {
         progress.set_broker_epoch(fetch.broker_epoch);
         let before = *progress;
 
-        // Within one incarnation and leader epoch a valid log only grows. A late request from an old stream
-        // must not lower the offset.
-        progress.acknowledged = before.acknowledged.max(Some(acknowledged));
+        // A late request from an old stream must not lower the offset. Within one incarnation and leader epoch
+        // a valid log only grows, unless a follower that is still catching up starts a compacted copy again.
+        let is_member = self.isr.maximal_contains(fetch.broker);
+        let is_catching_up = !is_member && before.acknowledged < Some(replica.high_watermark);
+        progress.acknowledged = before.acknowledged.filter(|_| !is_catching_up).max(Some(acknowledged));
         progress.log_start = Some(fetch.log_start);
         progress.record_fetch(now, acknowledged..fetch.position, log_end);
         progress.cannot_append = fetch.cannot_append && acknowledged < log_end;
 
         // The leader keeps samples of where its log ended at recent times. An ISR member that has reached a
         // sample counts as caught up at that time. Other followers do not (see `refresh_caught_up`).
-        let is_member = self.isr.maximal_contains(fetch.broker);
         seeded_bug!(replica.config, NewReplicaCreditedWithPast => let is_member = true);
         if is_member {
             progress.refresh_caught_up(&self.samples);
@@ -238,6 +241,7 @@ impl Leader {
     fn read_or_park(
         &mut self,
         replica: &ReplicaState,
+        now: Mono,
         fetch: &FollowerFetch,
         out: &mut Vec<Effect>,
     ) -> FollowerFetchResult {
@@ -248,7 +252,9 @@ impl Leader {
         if from < bounds.log_end {
             let may_read = limit.max_bytes > 0 || limit.at_least_one;
             if !may_read {
-                return FollowerFetchResult::Later { bounds };
+                let was_caught_up =
+                    self.followers[&fetch.broker].caught_up_within(now, replica.config.lag_time_max);
+                return FollowerFetchResult::Later { bounds, was_caught_up };
             }
 
             let plan = match self.batch_cache.read(from, limit) {

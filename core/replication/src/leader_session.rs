@@ -551,10 +551,13 @@ impl LeaderSession {
                     self.response.held.push(partition);
                 }
             }
-            Served::Later { bounds } => {
+            Served::Later { bounds, was_caught_up } => {
                 // If the response has space, these records are not left behind yet.
                 if !has_space || !entry.has_known_lane {
                     entry.update_lane(bounds);
+                    if was_caught_up {
+                        entry.place.lane = entry.place.lane.min(Lane::InSync);
+                    }
                 }
                 // If its window is full, the partition waits for an acknowledgement.
                 entry.state = if entry.is_at_limit(window) { EntryState::Sent } else { EntryState::Ready };

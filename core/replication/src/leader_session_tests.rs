@@ -14,6 +14,7 @@ const ENDLESS: i64 = 9999;
 /// The outcome of a turn that reads nothing of such a backlog.
 const LATER: Served = Served::Later {
     bounds: Bounds { high_watermark: Offset(0), log_start: Offset(0), log_end: Offset(ENDLESS) },
+    was_caught_up: false,
 };
 
 fn new_session(max_window: usize) -> LeaderSession {

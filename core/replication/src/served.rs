@@ -26,6 +26,8 @@ pub enum Served {
     Later {
         /// The current log bounds.
         bounds: Bounds,
+        /// Whether the follower has caught up lately.
+        was_caught_up: bool,
     },
     /// There is only a new high watermark or log start offset to send ([`FollowerFetchResult::News`]).
     News {
@@ -55,7 +57,7 @@ impl Served {
     pub fn other(result: &FollowerFetchResult) -> Served {
         match result {
             FollowerFetchResult::Read { .. } => Served::Nothing,
-            FollowerFetchResult::Later { bounds } => Served::Later { bounds: *bounds },
+            &FollowerFetchResult::Later { bounds, was_caught_up } => Served::Later { bounds, was_caught_up },
             FollowerFetchResult::News { bounds } => Served::News { bounds: *bounds },
             FollowerFetchResult::Parked { untold: changed } => Served::Parked { untold: *changed },
             FollowerFetchResult::Diverging(_)

@@ -27,9 +27,10 @@ pub(crate) enum Lane {
     /// No earlier response has left any of its records behind.
     CaughtUp,
     /// It has records left, but none below the high watermark, so writes may be waiting for this follower.
-    /// A member of the ISR is never further behind than this.
+    /// A member of the ISR is never further behind than this. A follower that has just dropped out of the
+    /// ISR also gets its next read here, because the high watermark waits for its return.
     InSync,
-    /// The follower lacks committed records, so no write waits for it.
+    /// The follower lacks committed records, so it is not in the ISR.
     Backlog,
 }
 

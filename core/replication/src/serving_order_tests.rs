@@ -30,6 +30,7 @@ struct Log {
     end: i64,
     /// Whether the high watermark waits for the follower. Otherwise it is at the log end.
     is_in_isr: bool,
+    has_just_left_isr: bool,
     /// How far another member of the ISR holds the high watermark back.
     held_back: i64,
     /// The follower's log end.
@@ -65,7 +66,7 @@ impl Log {
             return Served::Parked { untold: false };
         }
         if fetch.limit.max_bytes == 0 {
-            return Served::Later { bounds };
+            return Served::Later { bounds, was_caught_up: self.is_in_isr || self.has_just_left_isr };
         }
 
         let fitting = (fetch.limit.max_bytes / self.batch_bytes).max(usize::from(fetch.limit.at_least_one));
@@ -220,7 +221,7 @@ impl Stream {
             self.session.record_served(at, served);
             match served {
                 Served::Records { bytes, end, .. } => {
-                    assert_eq!(response.records.insert(index, (bytes, end)), None)
+                    assert_eq!(response.records.insert(index, (bytes, end)), None);
                 }
                 Served::News { .. } => response.offset_updates.push(index),
                 _ => {}
@@ -310,6 +311,15 @@ fn a_new_session_serves_the_partitions_in_sync_first() {
     for mut stream in Stream::variants() {
         stream.add(BACKLOGS, Log::backlog(10, ENDLESS));
         stream.add([WRITTEN], Log { end: 1, ..Log::in_isr(10) });
+        assert!(stream.respond().has(WRITTEN));
+    }
+}
+
+#[test]
+fn a_follower_that_has_just_left_the_isr_does_not_wait_for_the_backlogs() {
+    for mut stream in Stream::variants() {
+        stream.add(BACKLOGS, Log::backlog(10, ENDLESS));
+        stream.add([WRITTEN], Log { has_just_left_isr: true, ..Log::backlog(10, 1) });
         assert!(stream.respond().has(WRITTEN));
     }
 }

@@ -137,7 +137,11 @@ impl Follower {
             replica.truncate(leader.log_end, now.wall, Reason::LeaderEndsEarlier, out)?;
         } else if log_end < leader.log_start {
             replica.restart_log_at(leader.log_start, now.wall, out)?;
-            out.push(Effect::Emit(ReplicaEvent::StartedAnew { from: log_end, at: leader.log_start }));
+            out.push(Effect::Emit(ReplicaEvent::StartedAnew {
+                from: log_end,
+                at: leader.log_start,
+                after_compaction: false,
+            }));
         } else {
             // The offset is in range, or the leader does not know the epoch. The error may repeat.
             return Ok(self.back_off(replica, now.mono));

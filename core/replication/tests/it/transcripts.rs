@@ -72,3 +72,14 @@ fn an_unclean_election_empties_a_compacted_log_only_if_a_superseding_record_is_l
         }
     }
 }
+
+#[test]
+fn the_leader_notices_that_a_follower_has_started_its_copy_again() {
+    let script = "min-isr 1; eligible 2 no; lead 1 epoch=1 isr=1; produce 1 a.1; fetch 2; produce 1 b.1;
+                  produce 1 b.2; compact 1; older-copy 2; fetch 2; progress 1; send-fetch 2; progress 1";
+    let output = world::run(&script.split(';').map(str::trim).collect::<Vec<_>>().join("\n"));
+    let (_, after) = output.split_once("because compaction may have removed").expect(&output);
+    let reports =
+        Vec::from_iter(after.lines().filter_map(|line| line.trim().strip_prefix("2 has acknowledged ")));
+    assert_eq!(reports, ["Some(1)", "Some(0)"], "{output}");
+}

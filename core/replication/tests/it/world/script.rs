@@ -206,6 +206,11 @@ impl World {
             "set-aside" => self.set_aside(line),
             "compact" => self.compact(line.broker(1)),
             "show" => self.show(),
+            "progress" => {
+                for (id, progress) in self.replica(line.broker(1)).status().followers {
+                    self.print(format!("{id} has acknowledged {:?}", progress.acknowledged.map(|it| it.0)));
+                }
+            }
             "log" => self.show_log(line.broker(1)),
             other => panic!("there is no command '{other}'"),
         }
