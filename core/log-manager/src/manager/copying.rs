@@ -63,22 +63,27 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         log_start: Offset,
     ) {
-        for obsolete in copying.set_aside.extract_if(.., |old| old.lies_below(log_start)) {
-            self.delete_set_aside(rt, hosted, &obsolete);
-        }
+        // After a failure the log stays in the list, and the next step tries again.
+        copying
+            .set_aside
+            .retain(|old| !old.lies_below(log_start) || self.delete_set_aside(rt, hosted, old).is_err());
     }
 
     /// Deletes an old log. Its `*.torn` files hold records that were once cut off its end. The leader cannot
     /// supply those, so the files are first moved to the new copy's directory. If that fails, the old log is
     /// kept as `*-stray`.
-    fn delete_set_aside(&self, rt: &impl Runtime, hosted: &Hosted<H>, old: &SetAside) {
+    fn delete_set_aside(
+        &self,
+        rt: &impl Runtime,
+        hosted: &Hosted<H>,
+        old: &SetAside,
+    ) -> Result<(), LogError> {
         if self.store.take_over_torn_files(&old.path, &hosted.topic, hosted.at).is_err() {
-            // If this fails too, the next start finds the directory again.
-            let _ = self.store.keep_as_stray(&old.path);
-            return;
+            return self.store.keep_as_stray(&old.path).map(drop);
         }
         let path = self.store.mark_deleted(&old.path);
         self.discard(rt, Duration::ZERO, Garbage::Directory(path));
+        Ok(())
     }
 
     /// Gives the leader role to a replica that was elected during its repair. `takeover` says whether it
@@ -294,7 +299,7 @@ impl<H: Clone> LogManager<H> {
             seeded_bug!(self.config, SetAsideLogForgotten => let is_replaced = true);
 
             if is_replaced {
-                self.delete_set_aside(rt, hosted, old);
+                self.delete_set_aside(rt, hosted, old)?;
             } else {
                 let stray = self.store.keep_as_stray(&old.path)?;
                 reason += &format!(

@@ -70,6 +70,12 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
     assert!(void <= SEEDS / 5, "too little happened in {void} of {SEEDS} runs");
 }
 
+/// In this seed a broker runs out of file descriptors while it deletes a damaged log that it has replaced.
+#[test]
+fn a_failed_removal_of_a_replaced_log_is_tried_again() {
+    run(&Setup::of_seed(3615));
+}
+
 #[test]
 fn a_run_depends_only_on_its_seed() {
     let summary = |seed, trace| {
