@@ -10,7 +10,7 @@
 //!    were blocked take turns at *opening* a response with that first read.
 //! 4. After a slow response with a backlog, the next one leaves the backlog out if it has other records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use minikafka_model::{Mono, Offset, TopicPartition};
@@ -20,6 +20,9 @@ use crate::outcome::Bounds;
 /// A response that takes this long is slow. Leaving the backlog out of the next one costs a round trip, which
 /// is then a small price. After quicker responses it could halve the rate at which a distant follower copies.
 const SLOW_RESPONSE: Duration = Duration::from_secs(1);
+
+/// The number of responses from which the wait of the partitions in sync is estimated.
+const RECENT_RESPONSES: usize = 8;
 
 /// How urgently a partition needs its next read. The most urgent lane is the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,7 +92,7 @@ impl Queue {
     }
 }
 
-/// How many further responses like the last one it takes to serve the partitions that did not fit in it.
+/// How many further responses it takes to serve the partitions that did not fit in the last one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueuedResponses {
     /// For all of them.
@@ -109,6 +112,8 @@ pub(crate) struct ServingOrder {
     opener: Option<Lane>,
     /// The lane of the current response's first read.
     opened_by: Option<Lane>,
+    /// For each of the latest responses, how many more like it the partitions in sync would have needed.
+    recent_in_sync_waits: VecDeque<usize>,
     /// When the backlog had its first turn in the current response.
     backlog_turn_at: Option<Mono>,
     /// The same time for the previous response, if that had records of the backlog.
@@ -213,10 +218,12 @@ impl ServingOrder {
         let in_sync_left_out = caught_up.left_out() + in_sync.left_out();
         let for_in_sync = in_sync_left_out.div_ceil((caught_up.reads + in_sync.reads).max(1));
         let for_backlog = backlog.left_out().div_ceil(backlog.reads.max(1));
-        let queued = QueuedResponses { all: for_in_sync.max(for_backlog), in_sync: for_in_sync };
 
         let backlog_turn_at = self.backlog_turn_at.take();
         self.previous_backlog_at = if backlog.reads > 0 { backlog_turn_at } else { None };
+
+        let for_in_sync = self.record_in_sync_wait(for_in_sync);
+        let queued = QueuedResponses { all: for_in_sync.max(for_backlog), in_sync: for_in_sync };
 
         // The turn passes on to the less urgent lanes, and then starts again with the most urgent.
         if let Some(opened_by) = self.opened_by.take() {
@@ -230,6 +237,15 @@ impl ServingOrder {
             queue.oversized = 0;
         }
         queued
+    }
+
+    /// Returns the wait to report: the longest recent one, unless nothing waits any more. The lanes take turns
+    /// at opening a response, so one with many small reads says little about the wait for a large read.
+    fn record_in_sync_wait(&mut self, responses: usize) -> usize {
+        let recent = &mut self.recent_in_sync_waits;
+        recent.push_front(responses);
+        recent.truncate(RECENT_RESPONSES);
+        if responses == 0 { 0 } else { recent.iter().copied().fold(0, usize::max) }
     }
 
     fn queue(&self, lane: Lane) -> &Queue {

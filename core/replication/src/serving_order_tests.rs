@@ -447,3 +447,18 @@ fn a_batch_that_did_not_fit_goes_before_partitions_with_older_reads() {
     stream.write([1], 1);
     assert!(stream.respond().has(WRITTEN));
 }
+
+#[test]
+fn one_response_with_many_small_reads_does_not_hide_the_wait_for_large_ones() {
+    let mut stream = Stream::new();
+    stream.add(0..4, Log { end: ENDLESS, ..Log::in_isr(RESPONSE_BYTES) });
+    stream.add(300..320, Log::in_isr(10));
+    for _ in 0..RECENT_RESPONSES {
+        stream.respond();
+    }
+    assert_eq!(stream.session.queued_responses().in_sync, 3);
+
+    stream.write(300..320, 1);
+    assert_eq!(stream.respond().records.len(), 20);
+    assert_eq!(stream.session.queued_responses().in_sync, 3);
+}
