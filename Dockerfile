@@ -3,7 +3,7 @@
 #   docker build --target slim -t minikafka:slim .    only the static `minikafka`
 # Both accept KAFKA_* variables, like Apache's image. The default is one combined node on port 9092.
 # --build-arg MINIKAFKA_PROFILE=dev leaves the binaries unoptimised, for a first look.
-ARG RUST_IMAGE=rust:1.95-bookworm
+ARG RUST_IMAGE=rust:1.100-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
 # The scripts run through bash, because Podman's Windows client sends no execute bits.

@@ -73,7 +73,7 @@ services:
       dockerfile: ${MINIKAFKA_DOCKERFILE:-Dockerfile}
       target: full
       args:
-        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.100-bookworm}
         BASE_IMAGE: ${BASE_IMAGE:-debian:bookworm-slim}
         MINIKAFKA_PROFILE: ${MINIKAFKA_PROFILE:-}
     environment:

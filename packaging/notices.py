@@ -32,17 +32,17 @@ LICENCE_FILE = re.compile(r"((un)?licen[cs]e|copying|copyright|notice|authors)(?
 UNUSED_ALTERNATIVES = {("zstd-sys", "zstd/COPYING")}
 # The crates inside the standard library. The toolchain's own list omits several of them.
 STD_CRATES = {
-    "addr2line": "0.25.1",
+    "addr2line": "0.27.1",
     "adler2": "2.0.1",
     "cfg-if": "1.0.4",
     "compiler_builtins": "0.1.160",
-    "gimli": "0.32.3",
-    "hashbrown": "0.16.1",
-    "libc": "0.2.178",
-    "memchr": "2.7.6",
-    "miniz_oxide": "0.8.9",
-    "object": "0.37.3",
-    "rustc-demangle": "0.1.27",
+    "gimli": "0.34.0",
+    "hashbrown": "0.17.1",
+    "libc": "0.2.189",
+    "memchr": "2.8.3",
+    "miniz_oxide": "0.9.1",
+    "object": "0.39.1",
+    "rustc-demangle": "0.1.28",
 }
 PREAMBLE = """\
 Third-party notices for minikafka

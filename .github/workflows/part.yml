@@ -13,7 +13,7 @@ permissions:
   contents: read
 
 env:
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   run:
@@ -24,7 +24,7 @@ jobs:
     # .ci/run installs Debian packages as root, and the tests create network namespaces and a Docker engine.
     # Benchmarks keep three replicas in /dev/shm.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init --privileged --shm-size 2g
     steps:
       - uses: actions/checkout@v7
@@ -33,19 +33,22 @@ jobs:
           fetch-depth: ${{ inputs.part == 'gate' && '1' || '0' }}
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
       - if: inputs.part != 'gate'
         uses: actions/setup-go@v7
         with:
           go-version: stable
           cache: false
-      - if: inputs.part != 'gate'
-        uses: mamba-org/setup-micromamba@v3
+      # Debian's Python and Java are too old.
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - run: |
+          micromamba create -y -p /opt/languages -c conda-forge python=3.15 openjdk=25 maven
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - run: rustup component add clippy rustfmt
-      - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv zstd
+      - run: apt-get update -q && apt-get install -q -y --no-install-recommends zstd
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # A cache is never replaced while its key stays, so only a job that has passed saves one. The action cannot see
       # the settings with which .ci/run compiles, because that script applies them later.

@@ -26,7 +26,7 @@ permissions:
   contents: read
 
 env:
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   gate:
@@ -70,11 +70,16 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v7
-      - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: |
+          micromamba create -y -p /opt/languages -c conda-forge python=3.15
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run platforms
 
@@ -88,6 +93,9 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --workspace
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: python3 tests/platforms/first_failure.py target/debug/minikafka
       - run: cargo test --locked --workspace
 
@@ -102,6 +110,9 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --workspace
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: python3 tests/platforms/first_failure.py target/debug/minikafka
 
   compose-on-arm64:

@@ -1,4 +1,4 @@
-"""Records what Kafka 4.4 and its clients make of the batches in compressed_cases.py. Needs Java 17 and Maven.
+"""Records what Kafka 4.4 and its clients make of the batches in compressed_cases.py. Needs Java 25 and Maven.
 
     target/e2e-venv/bin/python tests/harness/record_compressed_batches.py
 

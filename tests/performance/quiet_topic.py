@@ -3,7 +3,7 @@
     MINIKAFKA_BIN=target/release/minikafka target/e2e-venv/bin/python tests/performance/quiet_topic.py
 
 minikafka and Kafka 4.4 run in turn, each as three combined nodes with default settings, in a network
-namespace. `tc` limits what broker 1 sends to the other brokers. Needs Java 17 and Maven.
+namespace. `tc` limits what broker 1 sends to the other brokers. Needs Java 25 and Maven.
 """
 
 import argparse

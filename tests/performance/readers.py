@@ -1,7 +1,7 @@
 """Measures how fast one broker serves a backlog: beside stalled connections, beside Apache Kafka, and over a
 long link. Prints a Markdown table.
 
-The readers are `minikafka bench consume` and kcat, which uses librdkafka. Needs Linux and kcat, and Java 17
+The readers are `minikafka bench consume` and kcat, which uses librdkafka. Needs Linux and kcat, and Java 25
 and Maven for Kafka. MINIKAFKA_BIN selects the binary. The brokers' data is below TMPDIR.
 """
 

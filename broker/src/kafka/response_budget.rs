@@ -103,13 +103,12 @@ impl Reservation<'_> {
     /// together get one share. Bytes that an earlier read reserved but did not keep are released.
     pub(super) fn reserve(&mut self, wanted: usize) -> usize {
         let mut granted = 0;
-        let _always_updated =
-            self.budget.unsent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unsent| {
-                debug_assert!(self.counted <= unsent, "the budget counts every reservation");
-                let of_others = unsent - self.counted;
-                granted = share(of_others, self.min_bytes).saturating_sub(self.kept).min(wanted);
-                Some(of_others + self.kept + granted)
-            });
+        let _always_updated = self.budget.unsent.try_update(Ordering::Relaxed, Ordering::Relaxed, |unsent| {
+            debug_assert!(self.counted <= unsent, "the budget counts every reservation");
+            let of_others = unsent - self.counted;
+            granted = share(of_others, self.min_bytes).saturating_sub(self.kept).min(wanted);
+            Some(of_others + self.kept + granted)
+        });
         self.counted = self.kept + granted;
         granted
     }

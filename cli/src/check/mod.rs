@@ -31,7 +31,7 @@ pub(crate) fn run(args: &Check) -> Outcome<u8> {
     let report = match run_scenarios(&options) {
         Ok(report) => report,
         Err(failure) => {
-            failure.report(args.output);
+            let _ = failure.report(args.output);
             return Ok(EXIT_INCONCLUSIVE);
         }
     };

@@ -321,7 +321,7 @@ async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
             Ok(()) => deleted.push(group),
             Err(error) if outcome.is_ok() => outcome = Err(failure(group, error)),
             Err(error) => {
-                failure(group, error).report(output);
+                let _ = failure(group, error).report(output);
             }
         }
     }

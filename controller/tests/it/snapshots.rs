@@ -43,7 +43,7 @@ fn no_older_term_follows_a_snapshot_after_any_crash() {
         let installed = log.install_snapshot(&info, bytes.clone(), NOW).is_ok();
         drop(log);
         disk.process_crash();
-        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let shared: Arc<dyn Disk> = Arc::new(disk);
         let log = MetadataLog::open(&shared, Path::new(DIR), NOW).expect("it opens after any crash");
         if log.snapshot().is_some() {
             with_snapshot += 1;

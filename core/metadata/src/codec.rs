@@ -94,7 +94,7 @@ fn version_of(record: &Record) -> u8 {
 }
 
 fn bytes_of(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("writing plain data to memory")
+    postcard::to_vec(value).expect("writing plain data to memory")
 }
 
 /// Encodes the fields of a record. [`decode_payload`] must read them in the same order.

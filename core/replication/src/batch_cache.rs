@@ -34,7 +34,7 @@ impl BatchCacheBudget {
     /// Reserves `bytes`. Returns false, and reserves nothing, if fewer are left.
     fn take(&self, bytes: usize) -> bool {
         let subtract = |left: usize| left.checked_sub(bytes);
-        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
+        self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
     }
 
     fn release(&self, bytes: usize) {

@@ -1,27 +1,16 @@
 """Runs the application under test as a supervisor would."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 RESTART_DELAY = 0.2
 # It kills its process group when its input closes, which also happens if the test's process is killed.
 # It reads the application's process id, because a command such as `timeout` makes a group of its own.
 WATCHDOG = "trap '' HUP INT TERM; read id && { read _; kill -s KILL -- -$id 2>/dev/null; }; kill -s KILL 0"
-
-
-def _in_group(leader: int) -> dict[str, Any]:
-    """The arguments that start a process in a process group. Python has `process_group` since 3.11."""
-    if sys.version_info >= (3, 11):
-        return {"process_group": leader}
-    return {"preexec_fn": lambda: os.setpgid(0, leader)}
 
 
 class Application:
@@ -38,10 +27,10 @@ class Application:
         self._supervisor.start()
 
     def _start(self) -> None:
-        self._watchdog = subprocess.Popen(["/bin/sh", "-c", WATCHDOG], stdin=subprocess.PIPE, **_in_group(0))
+        self._watchdog = subprocess.Popen(["/bin/sh", "-c", WATCHDOG], stdin=subprocess.PIPE, process_group=0)
         try:
             self._process = subprocess.Popen(
-                self._command, env=self._env, stdin=subprocess.DEVNULL, **_in_group(self._watchdog.pid)
+                self._command, env=self._env, stdin=subprocess.DEVNULL, process_group=self._watchdog.pid
             )
         except BaseException:
             self._watchdog.kill()

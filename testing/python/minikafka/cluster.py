@@ -1,7 +1,5 @@
 """A cluster of real processes on free ports. Its methods run `minikafka` commands."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

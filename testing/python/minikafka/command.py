@@ -1,7 +1,5 @@
 """Finds and runs the `minikafka` executable."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -31,7 +29,7 @@ def _message(stderr: str) -> str:
     try:
         error = json.loads(stderr.splitlines()[-1])["error"]
         return "; ".join(filter(None, [error["message"], error["hint"], error["explanation"]]))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return stderr.strip()
 
 

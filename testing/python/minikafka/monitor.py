@@ -1,7 +1,5 @@
 """Notices what lets a test pass by accident: a node that crashed, or a rule that never hit."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """The pytest fixtures `kafka_cluster` and `kafka_session_cluster`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

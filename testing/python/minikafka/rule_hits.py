@@ -1,7 +1,5 @@
 """Remembers the hits of request rules, because the lab forgets a rule that is cleared."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import traceback

@@ -1,7 +1,5 @@
 """Runs `minikafka up --json`, and reads from its events how nodes have exited."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

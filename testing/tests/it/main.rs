@@ -11,6 +11,11 @@ mod group_seeded;
 mod group_session;
 mod harness;
 mod producer;
+#[expect(
+    clippy::unneeded_wildcard_pattern,
+    clippy::result_large_err,
+    reason = "these programs name every released field and signature"
+)]
 mod released_api;
 mod share_consumer;
 mod token_provider;

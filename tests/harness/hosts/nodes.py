@@ -29,7 +29,7 @@ serials = itertools.count(1)
 
 
 class Node:
-    def __init__(self, cluster: "HostCluster", id: int, roles: str, name: str) -> None:
+    def __init__(self, cluster: HostCluster, id: int, roles: str, name: str) -> None:
         """Takes a spare host, and points `name` at it."""
         self.cluster, self.id, self.roles, self.name = cluster, id, roles, name
         self.host: Host = cluster.network.spare_host()

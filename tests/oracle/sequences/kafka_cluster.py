@@ -1,4 +1,4 @@
-"""Three combined nodes of Apache Kafka on the loopback interface. Needs Java 17 and Maven."""
+"""Three combined nodes of Apache Kafka on the loopback interface. Needs Java 25 and Maven."""
 
 import contextlib
 import pathlib

@@ -22,7 +22,7 @@ FILES_VANISHED = 24
 
 @dataclass
 class Procedure:
-    steps: Callable[["Operator"], None]
+    steps: Callable[[Operator], None]
     layout: Layout = SEPARATE
     config: dict[str, str] = field(default_factory=dict)
 

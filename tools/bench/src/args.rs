@@ -424,7 +424,7 @@ pub struct Fetchers {
     /// Grow the volume only while the benchmark can end within this time [default: 5m, or 8m with --kafka]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) time_budget: Option<Duration>,
-    /// Also measure Apache Kafka, in alternating runs; needs Maven and Java 17
+    /// Also measure Apache Kafka, in alternating runs; needs Maven and Java 25
     #[arg(long)]
     pub(crate) kafka: bool,
     /// Duration of the catch-ups that warm up Kafka's JVMs, for each fetch size
@@ -466,7 +466,7 @@ pub(crate) enum Cost {
 pub(crate) enum System {
     /// This program
     Minikafka,
-    /// Apache Kafka 4.4.0, fetched with Maven; needs Java 17
+    /// Apache Kafka 4.4.0, fetched with Maven; needs Java 25
     Kafka,
 }
 

@@ -181,7 +181,7 @@ async fn libraries() -> Outcome<PathBuf> {
     command.args(["-q", "-B", "-f"]).arg(&pom).arg("dependency:copy-dependencies");
     command.arg(format!("-DoutputDirectory={}", directory.display())).stdout(Stdio::null());
     let done = command.status().await.map_err(|error| {
-        Failure::error(format!("mvn: {error}")).hint("install Maven and Java 17, or use --systems minikafka")
+        Failure::error(format!("mvn: {error}")).hint("install Maven and Java 25, or use --systems minikafka")
     })?;
     if !done.success() {
         return Err(Failure::error("mvn did not fetch Apache Kafka"));

@@ -107,7 +107,7 @@ pub(super) fn start(sim: &Sim) -> Vec<mpsc::Sender<Stop>> {
 }
 
 async fn supervise(sim: Sim, features: Features, number: u64, mut stops: mpsc::Receiver<Stop>) {
-    for incarnation in 0.. {
+    for incarnation in 0..=u64::MAX {
         let process =
             Process { sim: sim.clone(), features, number, name: format!("m{number}.{incarnation}") };
         // Each returns why it has stopped, or `None` if it has exited by itself.

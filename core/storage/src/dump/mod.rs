@@ -249,11 +249,10 @@ fn dump_side_file(
             Ok(FileDump::TimeIndex(IndexDump { entries: entries.iter().map(entry).collect() }))
         }
         SegmentFile::TransactionIndex => {
-            if !bytes.len().is_multiple_of(TRANSACTION_ENTRY_BYTES) {
+            let (chunks, []) = bytes.as_chunks::<TRANSACTION_ENTRY_BYTES>() else {
                 return Err(bad("its size is not a multiple of 34"));
-            }
-            let entries =
-                bytes.chunks_exact(TRANSACTION_ENTRY_BYTES).map(TransactionIndexEntry::of).collect();
+            };
+            let entries = chunks.iter().map(|chunk| TransactionIndexEntry::of(chunk)).collect();
             Ok(FileDump::TransactionIndex(IndexDump { entries }))
         }
         SegmentFile::Snapshot => {

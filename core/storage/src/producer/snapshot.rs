@@ -94,11 +94,12 @@ pub fn snapshot_from_bytes(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotE
     if i64::from(count) * ENTRY_BYTES as i64 != entries.len() as i64 {
         return Err(SnapshotError::Size { size: bytes.len(), count });
     }
-    Ok(entries.chunks_exact(ENTRY_BYTES).map(entry_from_bytes).collect())
+    Ok(entries.as_chunks().0.iter().map(entry_from_bytes).collect())
 }
 
-/// Decodes one producer from [`ENTRY_BYTES`] bytes.
-fn entry_from_bytes(mut bytes: &[u8]) -> SnapshotEntry {
+/// Decodes one producer.
+fn entry_from_bytes(bytes: &[u8; ENTRY_BYTES]) -> SnapshotEntry {
+    let mut bytes = bytes.as_slice();
     let producer = ProducerId(bytes.get_i64());
     let epoch = ProducerEpoch(bytes.get_i16());
     let last_sequence = Sequence(bytes.get_i32());

@@ -160,11 +160,12 @@ pub(crate) fn times_to_bytes(entries: &[TimeEntry]) -> Vec<u8> {
 /// # Errors
 /// A description of the problem.
 pub(crate) fn offsets_from_bytes(bytes: &[u8]) -> Result<Vec<OffsetEntry>, &'static str> {
-    if !bytes.len().is_multiple_of(OFFSET_ENTRY_BYTES) {
+    let (chunks, []) = bytes.as_chunks::<OFFSET_ENTRY_BYTES>() else {
         return Err("its size is not a multiple of 8");
-    }
+    };
     let mut entries: Vec<OffsetEntry> = Vec::new();
-    for mut chunk in bytes.chunks_exact(OFFSET_ENTRY_BYTES) {
+    for chunk in chunks {
+        let mut chunk = chunk.as_slice();
         let entry = OffsetEntry { relative: chunk.get_u32(), position: chunk.get_u32() };
         if entry.relative == 0 && entry.position == 0 {
             break;
@@ -185,11 +186,12 @@ pub(crate) fn offsets_from_bytes(bytes: &[u8]) -> Result<Vec<OffsetEntry>, &'sta
 /// # Errors
 /// A description of the problem.
 pub(crate) fn times_from_bytes(bytes: &[u8]) -> Result<Vec<TimeEntry>, &'static str> {
-    if !bytes.len().is_multiple_of(TIME_ENTRY_BYTES) {
+    let (chunks, []) = bytes.as_chunks::<TIME_ENTRY_BYTES>() else {
         return Err("its size is not a multiple of 12");
-    }
+    };
     let mut entries: Vec<TimeEntry> = Vec::new();
-    for mut chunk in bytes.chunks_exact(TIME_ENTRY_BYTES) {
+    for chunk in chunks {
+        let mut chunk = chunk.as_slice();
         let entry = TimeEntry { timestamp: chunk.get_i64(), relative: chunk.get_u32() };
         if entry.timestamp == 0 && entry.relative == 0 {
             break;

@@ -84,8 +84,8 @@ impl Segment {
         let Some((bytes, stored_checksum)) = bytes?.zip(stored_checksum?) else { return Ok(false) };
 
         let checksum = crc32c(&bytes);
-        let entries: Vec<_> =
-            bytes.chunks_exact(ENTRY_BYTES).map(|chunk| AbortedTransaction::decode(chunk).1).collect();
+        let (chunks, _) = bytes.as_chunks::<ENTRY_BYTES>();
+        let entries: Vec<_> = chunks.iter().map(|chunk| AbortedTransaction::decode(chunk).1).collect();
         // Reject a wrong checksum, a marker beyond the segment's end, and an empty index. An empty index is
         // never saved, but an empty file and a zeroed checksum would match, because the CRC of no bytes is 0.
         if stored_checksum != checksum.to_be_bytes()

@@ -56,8 +56,8 @@ fn perform(mut world: World, command: &str) -> World {
         ("drop", []) => world.drop_messages(),
         // The oldest message under way from one to the other, then the next named pair, and so on.
         ("hand-over", pairs) => {
-            for pair in pairs.chunks_exact(2) {
-                world.pass_message(pair[0], pair[1]);
+            for &[from, to] in pairs.as_chunks().0 {
+                world.pass_message(from, to);
             }
         }
         ("snapshot-again", [from, sent_to, now_to]) => world.pieces_again(*from, *sent_to, *now_to),
