@@ -150,7 +150,8 @@ class TestHealthyCluster:
 
 class TestOneSurvivor:
     @pytest.fixture(scope="class")
-    def address(self):
+    @classmethod
+    def address(cls):
         with Cluster("--combined", timers={}) as c:
             c.create("led", [[2, 1, 3]])
             c.create("lost", [[1, 2, 3]])

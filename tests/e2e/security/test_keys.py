@@ -84,6 +84,8 @@ def test_a_weak_key_is_refused_with_a_remedy(s, tmp_path):
 def test_a_peers_weak_key_is_named(s: Setup, name: str) -> None:
     context = ssl.create_default_context(cafile=s / "ca.crt")
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
+    # The recorded CA has no key usage, which Python's strict mode requires.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(s / f"{name}.pem")
     with (
         logs(s, "has an RSA key of fewer than 2048 bits"),

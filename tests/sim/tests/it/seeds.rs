@@ -42,12 +42,13 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (Setup::FIRST_SHARE_SEED, SHARE_SEEDS),
         (Setup::FIRST_VOTER_SEED, VOTER_SEEDS),
         (Setup::FIRST_RESTORE_SEED, RESTORE_SEEDS),
-        // Few seeds leave a stalled controller, restore the controllers, await directories or release a partition.
-        // `--coverage` shows which do.
+        // Few seeds leave a stalled controller, restore a broker, await directories, release a partition or
+        // return to a former directory. `--coverage` shows which do.
         (467, 1),
-        (Setup::FIRST_RESTORE_SEED + 33, 1),
-        (Setup::FIRST_RESTORE_SEED + 145, 1),
-        (Setup::FIRST_RESTORE_SEED + 259, 1),
+        (Setup::FIRST_RESTORE_SEED + 23, 1),
+        (Setup::FIRST_RESTORE_SEED + 49, 1),
+        (Setup::FIRST_RESTORE_SEED + 51, 1),
+        (Setup::FIRST_RESTORE_SEED + 22, 1),
     ] {
         let setup = |index| Setup::of_seed(first + index * step);
         simulate_all(count.div_ceil(step), setup, |outcome, coverage| {
