@@ -136,7 +136,8 @@ pub enum Error {
         /// The end offset of that epoch. Records consumed from this offset on no longer exist.
         end_offset: i64,
     },
-    /// A damaged batch. By default, the consumer resumes after it.
+    /// A batch was damaged in two fetches in a row. The consumer stays there, and keeps trying until a seek or
+    /// [`Positions::skip_batch`](crate::Positions::skip_batch).
     #[error("{topic}-{partition}: the batch at offset {offset} is damaged: {reason}")]
     Corrupt {
         /// The topic.
@@ -148,16 +149,17 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
-    /// Records in a message format from before Kafka 0.11. By default, the consumer resumes after them.
+    /// Records in a message format from before Kafka 0.11. The consumer stays there until a seek or
+    /// [`Positions::skip_batch`](crate::Positions::skip_batch).
     #[error("{topic}-{partition}: offsets {first} to {last} use a message format from before Kafka 0.11")]
     UnsupportedFormat {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// The first skipped offset.
+        /// The first unreadable offset.
         first: i64,
-        /// The last skipped offset.
+        /// The last unreadable offset.
         last: i64,
     },
     /// The group has no offset for an assigned partition and `auto.offset.reset` is `none`. The partition

@@ -198,7 +198,8 @@ async fn a_missing_codec_stops_its_partition_until_the_batch_is_skipped() {
 
     positions.resume(TOPIC, 0);
     assert_eq!(drain(&mut consumer).await, "");
-    assert!(broker.calls(ApiKey::Fetch) <= 2);
+    // Two attempts, each with one fetch ahead.
+    assert!(broker.calls(ApiKey::Fetch) <= 4);
     assert_eq!(positions.position(TOPIC, 0), Some(Offset(2)));
     assert!(positions.skip_batch(TOPIC, 0));
     assert_eq!(positions.position(TOPIC, 0), Some(Offset(4)));
@@ -206,18 +207,37 @@ async fn a_missing_codec_stops_its_partition_until_the_batch_is_skipped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_corrupt_batch_stops_its_partition_on_request() {
+async fn a_corrupt_batch_holds_up_only_its_partition_and_is_reported_until_it_is_repaired() {
     let broker = broker().await;
     broker.append(1, &["x"]);
     change_batch(&broker, 1, |batch| batch[batch.len() - 2] ^= 1);
-    let mut consumer = both(&broker, &[]).stop_at_unreadable_batches().start();
-    assert_eq!(drain(&mut consumer).await, "0:0 0:1 ! 1:0");
-    assert_eq!(consumer.positions().position(TOPIC, 0), Some(Offset(2)));
+    let mut consumer = both(&broker, &[]).start();
+    assert_eq!(drain(&mut consumer).await, "0:0 0:1 1:0 !");
+    for _ in 0..3 {
+        assert!(matches!(consumer.next().await, Some(Err(Error::Corrupt { offset: 2, .. }))));
+        assert_eq!(consumer.positions().position(TOPIC, 0), Some(Offset(2)));
+    }
 
-    // A repaired batch is read after a seek.
     change_batch(&broker, 1, |batch| batch[batch.len() - 2] ^= 1);
-    consumer.positions().seek(TOPIC, 0, at(2));
+    sleep(20 * A_WHILE).await;
     assert_eq!(drain(&mut consumer).await, "0:2 0:3 0:4 0:5");
+    assert!(!consumer.positions().skip_batch(TOPIC, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_is_damaged_in_one_response_is_delivered_without_an_error() {
+    const MAGIC_AT: usize = 16;
+    const PAYLOAD_AT: usize = 65;
+    for (index, byte) in [(0, MAGIC_AT), (0, PAYLOAD_AT), (1, PAYLOAD_AT), (2, LAST_OFFSET_DELTA_AT)] {
+        let broker = broker().await;
+        change_batch(&broker, index, |batch| batch[byte] ^= 4);
+        broker.script(ApiKey::Fetch, [2], Action::ServeLate(30));
+        let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, at(0)).start();
+        eventually("the second is in flight", || broker.calls(ApiKey::Fetch) == 2).await;
+
+        change_batch(&broker, index, |batch| batch[byte] ^= 4);
+        assert_eq!(drain(&mut consumer).await, "0:0 0:1 0:2 0:3 0:4 0:5", "byte {byte} of batch {index}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -229,5 +249,7 @@ async fn a_damaged_last_offset_skips_no_intact_batch() {
     eventually("it is in flight", || broker.calls(ApiKey::Fetch) == 1).await;
 
     broker.append(0, &["c", "d", "e"]);
-    assert_eq!(drain(&mut consumer).await, "! 0:6 0:7 0:8");
+    assert_eq!(drain(&mut consumer).await, "!");
+    assert!(consumer.positions().skip_batch(TOPIC, 0));
+    assert_eq!(drain(&mut consumer).await, "0:6 0:7 0:8");
 }

@@ -95,13 +95,6 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Stops a partition at a corrupt or old-format batch, which is otherwise reported and skipped. The
-    /// partition then waits for [`Positions::skip_batch`] or a seek.
-    pub fn stop_at_unreadable_batches(self) -> ConsumerBuilder {
-        self.positions.table().stops_at_damage = true;
-        self
-    }
-
     /// Starts fetching. Must be called inside a tokio runtime.
     pub fn start(self) -> Consumer {
         let stop = CancellationToken::new();
@@ -113,8 +106,9 @@ impl ConsumerBuilder {
 /// A stream of records, in offset order within each partition. Partitions are interleaved by fetch response.
 ///
 /// An error does not end the stream. The consumer resumes at the truncation point after
-/// [`Error::LogTruncation`], and at the next batch after [`Error::Corrupt`]. A partition waits for the
-/// application after [`Error::OffsetOutOfRange`] and [`Error::UnsupportedBatch`].
+/// [`Error::LogTruncation`]. A partition waits for a seek after [`Error::OffsetOutOfRange`]. It stays at a batch
+/// that it cannot read, and repeats the error, until the batch is readable or the application seeks or calls
+/// [`Positions::skip_batch`].
 pub struct Consumer {
     positions: Positions,
     /// Stops the fetcher when the consumer is dropped.

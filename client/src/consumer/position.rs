@@ -11,11 +11,12 @@
 
 use std::collections::VecDeque;
 use std::task::Waker;
+use std::time::Duration;
 
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, WallMs};
 use tokio::time::Instant;
 
-use super::decode::{ConsumerRecord, Fetched, Step};
+use super::decode::{ConsumerRecord, Fetched, Reach, Step};
 use super::progress::Progress;
 use crate::config::OffsetReset;
 use crate::coordinator::Commit;
@@ -25,6 +26,8 @@ use crate::metrics::{Meter, PartitionMetrics};
 
 /// Fetching of a partition pauses while this many of its responses are buffered.
 const MAX_BUFFERED: usize = 2;
+/// The pause between two fetches of a batch that stays unreadable, and so between two errors about it.
+const UNREADABLE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Where reading begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +78,15 @@ struct Reset {
     to: Option<LogPosition>,
 }
 
+/// The latest batch that could not be read.
+#[derive(Debug, Clone, Copy)]
+struct Unreadable {
+    /// The position at which reading failed.
+    at: Offset,
+    /// Where [`Position::skip_batch`] continues. `None` until the application has got the error.
+    end: Option<Reach>,
+}
+
 #[derive(Debug)]
 pub(super) struct Position {
     /// Changes with each assignment and seek, which invalidates the request in flight.
@@ -96,8 +108,8 @@ pub(super) struct Position {
     pub(super) reader: Option<Waker>,
     /// The application has paused the partition, which is then neither fetched nor read.
     pub(super) paused: bool,
-    /// The next batch is unreadable, and the application must skip it or seek.
-    pub(super) stopped: bool,
+    /// It holds up the partition for as long as it is at `next`.
+    unreadable: Option<Unreadable>,
     /// There is no valid offset, and the application must seek.
     pub(super) lost: bool,
 
@@ -119,6 +131,8 @@ pub(super) struct Position {
     pub(super) missing_since: Option<Instant>,
     /// When the metadata was first found to be older than the position.
     pub(super) metadata_stale_since: Option<Instant>,
+    /// Whether the last response could not be split into batches.
+    pub(super) was_malformed: bool,
     /// The preferred read replica and when that preference expires.
     pub(super) near: Option<(BrokerId, Instant)>,
 
@@ -142,7 +156,7 @@ impl Default for Position {
             buffer: VecDeque::new(),
             reader: None,
             paused: false,
-            stopped: false,
+            unreadable: None,
             lost: false,
             fetch_at: LogPosition::unconfirmed(Offset::ZERO),
             validated: None,
@@ -152,6 +166,7 @@ impl Default for Position {
             not_before: None,
             missing_since: None,
             metadata_stale_since: None,
+            was_malformed: false,
             near: None,
             end: None,
             listed_end: None,
@@ -195,7 +210,7 @@ impl Position {
         debug_assert!(self.requested.is_none(), "a position does not move under a request in flight");
 
         self.buffer.retain(|buffered| matches!(buffered.event, FetchEvent::Error(_)));
-        self.stopped = false;
+        self.unreadable = None;
         self.start = None;
         self.fetch_at = self.fetch_at.moved_to(offset, epoch);
         self.next = Some(self.fetch_at);
@@ -310,14 +325,14 @@ impl Position {
     }
 
     pub(super) fn is_readable(&self) -> bool {
-        !self.paused && !self.stopped
+        !self.paused
     }
 
     pub(super) fn is_fetchable(&self) -> bool {
         self.is_readable() && !self.lost && self.buffer.len() < MAX_BUFFERED
     }
 
-    /// When the buffer became full. Returns `None` if it has space, or if the partition is paused or stopped.
+    /// When the buffer became full. Returns `None` if it has space, or if the partition is paused.
     pub(super) fn draining_since(&self) -> Option<Instant> {
         if !self.is_readable() {
             return None;
@@ -329,8 +344,9 @@ impl Position {
     /// Returns the next record or error of the oldest buffered entry, and advances the position. If that
     /// entry is exhausted, it is removed and the result is `None`, although more entries may be buffered.
     ///
-    /// An unreadable batch is reported and skipped. With `stops_at_damage`, it stops the partition instead.
-    pub(super) fn read(&mut self, stops_at_damage: bool) -> Option<Result<ConsumerRecord, Error>> {
+    /// The position never passes an unreadable batch. That batch is fetched again, and is reported from its
+    /// second failure on: the first may be damage in transit, or on a follower.
+    pub(super) fn read(&mut self) -> Option<Result<ConsumerRecord, Error>> {
         let fetched = match &mut self.buffer.front_mut()?.event {
             FetchEvent::Records(fetched) => fetched,
             FetchEvent::Error(error) => {
@@ -357,28 +373,50 @@ impl Position {
                     return None;
                 }
                 Err(error) => {
-                    // An unsupported batch always stops the partition. It is intact, so skipping it would
-                    // lose records that another program may be able to read.
-                    self.stopped = stops_at_damage || matches!(error, Error::UnsupportedBatch { .. });
-                    if !self.stopped {
-                        self.skip_batch();
-                    }
-                    self.meter.counters.errors += 1;
-                    return Some(Err(error));
+                    let end = fetched.skip_batch();
+                    return self.retry_unreadable(end).then_some(Err(error));
                 }
             }
         }
     }
 
-    /// Moves the position past the batch whose error was just returned, so that the next commit skips that
-    /// batch.
-    pub(super) fn skip_batch(&mut self) {
-        self.stopped = false;
-        if let Some(Buffered { event: FetchEvent::Records(fetched), .. }) = self.buffer.front_mut()
-            && let Some(reach) = fetched.skip_batch()
-        {
-            self.next = Some(self.fetch_at.moved_to(reach.next, reach.epoch));
+    /// Arranges another fetch of the batch at the position, which ends at `end`. Returns whether reading has
+    /// failed there before.
+    fn retry_unreadable(&mut self, end: Option<Reach>) -> bool {
+        let next = self.next.expect("a partition with records has a position");
+        let is_lasting = self.unreadable.is_some_and(|batch| batch.at == next.offset);
+        self.fetch_again_from(next);
+        if is_lasting {
+            self.unreadable = Some(Unreadable { at: next.offset, end });
+            self.retry_at(Instant::now() + UNREADABLE_BACKOFF);
+            self.meter.counters.errors += 1;
+        } else {
+            self.unreadable = Some(Unreadable { at: next.offset, end: None });
+            self.retry_at(Instant::now());
         }
+        is_lasting
+    }
+
+    /// Discards the buffered records and the response in flight, and continues at the leader from `next`.
+    fn fetch_again_from(&mut self, next: LogPosition) {
+        self.buffer.retain(|buffered| matches!(buffered.event, FetchEvent::Error(_)));
+        self.requested = None;
+        self.request += 1;
+        self.near = None;
+        self.next = Some(next);
+        self.fetch_at = next;
+    }
+
+    /// Moves the position past the batch that was reported as unreadable, so that the next commit skips it.
+    /// Returns `false` if the position is not at such a batch.
+    pub(super) fn skip_batch(&mut self) -> bool {
+        let Some(Unreadable { at, end: Some(end) }) = self.unreadable else { return false };
+        let Some(next) = self.next.filter(|next| next.offset == at) else { return false };
+
+        self.fetch_again_from(next.moved_to(end.next, end.epoch));
+        self.unreadable = None;
+        self.not_before = None;
+        true
     }
 
     /// Whether the position has reached the end offset of the last response.

@@ -306,13 +306,7 @@ impl Positions {
     /// Skips the unreadable batch at which a partition has stopped, so that commits can pass its records.
     /// Returns `false` if the partition has not stopped at one.
     pub fn skip_batch(&self, topic: &str, partition: i32) -> bool {
-        self.change(topic, partition, |position| {
-            let was_stopped = position.stopped;
-            if was_stopped {
-                position.skip_batch();
-            }
-            was_stopped
-        })
+        self.change(topic, partition, Position::skip_batch)
     }
 
     /// Returns the offset of the next record, if it is known yet.

@@ -144,7 +144,10 @@ impl ResponseHandler {
         }
 
         let aborted = if is_read_committed { data.aborted } else { Vec::new() };
-        match Fetched::new(target.key.clone(), &data.records, target.offset, aborted, config.check_crcs) {
+        let fetched =
+            Fetched::new(target.key.clone(), &data.records, target.offset, aborted, config.check_crcs);
+        let was_malformed = std::mem::replace(&mut position.was_malformed, fetched.is_err());
+        match fetched {
             Ok(Some((fetched, reach))) => {
                 position.fetch_at = position.fetch_at.moved_to(reach.next, reach.epoch);
                 position.meter.counters.bytes += fetched.size as u64;
@@ -156,8 +159,10 @@ impl ResponseHandler {
             }
             Ok(None) => None,
             Err(error) => {
+                position.near = None;
                 position.retry_at(retry_at);
-                position.recurring_error(error)
+                // The first failure may be damage in transit, or on a follower.
+                if was_malformed { position.recurring_error(error) } else { None }
             }
         }
     }

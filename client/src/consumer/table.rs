@@ -46,13 +46,11 @@ pub(super) struct Table {
     pub(super) revocations: Revocations,
     /// Whether each partition has its own stream. The consumer's stream then has only errors.
     pub(super) is_partitioned: bool,
-    /// Whether a corrupt or old-format batch stops its partition.
-    pub(super) stops_at_damage: bool,
     /// The timestamp type of the last record of the consumer's stream.
     pub(super) timestamp_type: Option<TimestampType>,
 
     /// The reading order: the partition of each buffered response, by the response's number. The stream drops
-    /// the entries of a paused or stopped partition, and [`Table::schedule`] restores them.
+    /// the entries of a paused partition, and [`Table::schedule`] restores them.
     arrivals: BTreeMap<u64, PartitionKey>,
     /// Errors that concern no single partition.
     errors: VecDeque<Error>,
@@ -143,7 +141,7 @@ impl Table {
     }
 
     /// Makes the buffer of a readable partition available to the stream that reads it, and wakes that stream.
-    /// Call it when the buffer has grown, or a pause or a stop has ended.
+    /// Call it when the buffer has grown, or a pause has ended.
     pub(super) fn schedule(&mut self, key: &PartitionKey) {
         let Some(position) = self.partitions.get_mut(key) else { return };
         if !position.is_readable() {
@@ -188,7 +186,7 @@ impl Table {
             if let Some(position) = self.partitions.get_mut(oldest.get())
                 && position.is_readable()
                 && position.buffer.front().is_some_and(|buffered| buffered.number == *oldest.key())
-                && let Some(item) = read(position, self.stops_at_damage, signals)
+                && let Some(item) = read(position, signals)
             {
                 if let Some(Buffered { event: FetchEvent::Records(fetched), .. }) = position.buffer.front() {
                     self.timestamp_type = fetched.timestamp_type();
@@ -213,7 +211,7 @@ impl Table {
     ) -> NextRecord {
         let Some(position) = self.partitions.get_mut(key) else { return Poll::Ready(None) };
         while position.is_readable() && !position.buffer.is_empty() {
-            if let Some(item) = read(position, self.stops_at_damage, signals) {
+            if let Some(item) = read(position, signals) {
                 return Poll::Ready(Some(item));
             }
         }
@@ -236,13 +234,9 @@ impl Table {
 }
 
 /// Reads one item. Unless the item is a record, it also wakes the fetcher and the tasks that await progress.
-fn read(
-    position: &mut Position,
-    stops_at_damage: bool,
-    signals: &Signals,
-) -> Option<Result<ConsumerRecord, Error>> {
-    let item = position.read(stops_at_damage);
-    // After anything but a record, the buffer may have shrunk or the partition stopped.
+fn read(position: &mut Position, signals: &Signals) -> Option<Result<ConsumerRecord, Error>> {
+    let item = position.read();
+    // After anything but a record, the buffer may have shrunk.
     if !matches!(item, Some(Ok(_))) {
         signals.wake.notify_one();
         signals.progress.notify_waiters();

@@ -108,10 +108,12 @@ async fn a_corrupt_batch_does_not_affect_others() {
     assert_eq!(next(&mut consumer).await.0, 0);
     let error = consumer.next().await.expect("the stream goes on").expect_err("damaged");
     assert!(matches!(error, Error::Corrupt { offset: 1, .. }), "{error}");
-    assert_eq!(consumer.positions().position(TOPIC, 0), Some(Offset(2)));
+    let positions = consumer.positions();
+    assert_eq!(positions.position(TOPIC, 0), Some(Offset(1)));
+    assert!(positions.skip_batch(TOPIC, 0));
     assert_eq!(next(&mut consumer).await, (2, "c".to_owned()));
     assert!(consumer.next().await.expect("the stream goes on").is_err());
-    let positions = consumer.positions();
+    assert!(positions.skip_batch(TOPIC, 0));
     tokio::select! {
         record = consumer.next() => panic!("{record:?}"),
         () = positions.caught_up() => {}

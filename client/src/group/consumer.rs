@@ -61,11 +61,6 @@ impl GroupConsumerBuilder {
         GroupConsumerBuilder { consumer: ConsumerBuilder::new(shared.clone()), shared, callback: None }
     }
 
-    /// See [`ConsumerBuilder::stop_at_unreadable_batches`].
-    pub fn stop_at_unreadable_batches(self) -> GroupConsumerBuilder {
-        GroupConsumerBuilder { consumer: self.consumer.stop_at_unreadable_batches(), ..self }
-    }
-
     /// Sets a callback for changes of the assignment. It runs on a background task after the application
     /// has polled for another record, and no record is delivered until it completes. With
     /// [`PartitionStreams`](crate::PartitionStreams), that holds only for the partitions that change.

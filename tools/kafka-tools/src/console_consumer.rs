@@ -435,7 +435,6 @@ async fn next_record(
         match next {
             Some(Ok(record)) => return Ok(Some(record)),
             Some(Err(Error::LogTruncation { .. })) => {}
-            Some(Err(error @ Error::UnsupportedFormat { .. })) => err(error),
             // For example, a topic that is being created is briefly unknown.
             Some(Err(error)) if error.is_retriable() => {}
             Some(Err(Error::Broker { subject, error })) if error.code == ErrorCode::InvalidTopicException => {

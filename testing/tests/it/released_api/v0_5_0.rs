@@ -5,16 +5,13 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{
-    ClientBuilder, Consumer, ConsumerBuilder, ConsumerRecord, Error, Group, GroupConsumer,
-    GroupConsumerBuilder, Metrics, OAuthToken, PartitionMetrics, PartitionStream, PartitionStreams,
-    Persisted, Positions, Producer, Record, SendError, SendFailure, ShareConsumer, Stored,
-    TransactionalProducer,
+    ClientBuilder, Consumer, ConsumerRecord, Error, Group, GroupConsumer, Metrics, OAuthToken,
+    PartitionMetrics, PartitionStream, PartitionStreams, Persisted, Positions, Producer, Record, SendError,
+    SendFailure, ShareConsumer, Stored, TransactionalProducer,
 };
 
 const LIMIT: Duration = Duration::from_secs(1);
 
-const _: fn(ConsumerBuilder) -> ConsumerBuilder = ConsumerBuilder::stop_at_unreadable_batches;
-const _: fn(GroupConsumerBuilder) -> GroupConsumerBuilder = GroupConsumerBuilder::stop_at_unreadable_batches;
 const _: fn(&Positions, &str, i32) -> bool = Positions::skip_batch;
 const _: fn(&Error) -> bool = Error::is_token_unavailable;
 const _: fn(SendError) -> Box<dyn std::error::Error + Send + Sync> = |error| error.into();

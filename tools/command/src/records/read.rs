@@ -25,7 +25,7 @@ pub struct Reading<'a> {
     pub exits_at_end: bool,
     /// For a read that should reach the end of the log: how long it may go without a record.
     pub stall_timeout: Option<Duration>,
-    /// Called with each error that a group member skips or retries.
+    /// Called with each error after which a group member continues.
     pub on_retry: &'a dyn Fn(Error),
 }
 
@@ -81,7 +81,7 @@ impl Reading<'_> {
             };
             let record = match next {
                 Some(Ok(record)) => record,
-                Some(Err(error)) if is_skipped(&error) => {
+                Some(Err(error)) if is_truncation(&error) => {
                     errln!("note: {error}; continuing from there");
                     continue;
                 }
@@ -126,7 +126,7 @@ impl Reading<'_> {
             };
             let record = match next {
                 Some(Ok(record)) => record,
-                Some(Err(error)) if is_skipped(&error) || (error.is_retriable() && !self.exits_at_end) => {
+                Some(Err(error)) if is_truncation(&error) || (error.is_retriable() && !self.exits_at_end) => {
                     errln!("note: {error}; continuing");
                     (self.on_retry)(error);
                     continue;
@@ -198,8 +198,7 @@ impl Drop for RewindGuard<'_> {
     }
 }
 
-/// Whether the consumer has already recovered from this error by moving its position: to the new end of a
-/// truncated log, or past records in an unsupported format.
-fn is_skipped(error: &Error) -> bool {
-    matches!(error, Error::LogTruncation { end_offset: 0.., .. } | Error::UnsupportedFormat { .. })
+/// Whether the consumer has already recovered from this error, by moving to the new end of a truncated log.
+fn is_truncation(error: &Error) -> bool {
+    matches!(error, Error::LogTruncation { end_offset: 0.., .. })
 }
