@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use minikafka_client::{Admin, Client, Error, Group, OffsetSpec, Positions, Start};
+use minikafka_client::{Admin, Client, Error, Group, IsolationLevel, OffsetSpec, Positions, Start};
 use minikafka_codec::Format;
 use minikafka_command::records::{Printer, ReadError, Reading};
 use minikafka_command::{
-    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, connect_as, errln, run, run_member,
+    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, connect_as, errln, run, run_member,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use tokio::sync::mpsc;
 
+use super::open_transactions::OpenTransactions;
 use crate::args::{Consume, Position};
 
+const ISOLATION_LEVEL: &str = "isolation.level";
 /// The default of `--timeout` for a read to the end. It is longer than a failover takes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to look for new partitions, when the whole topic is read without a stop position.
@@ -91,7 +93,11 @@ fn start_position(args: &Consume) -> Position {
 
 /// Returns the consumer configs that every read uses, followed by `more`.
 fn consumer_settings<'a>(args: &'a Consume, more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
-    let isolation = args.isolation_level.as_deref().map(|level| ("isolation.level", level));
+    // `produce --input json` would turn an aborted record into a committed one.
+    let is_copyable = args.connection.output == Output::Json;
+    let has_level = args.connection.setting(ISOLATION_LEVEL).is_some();
+    let default = (is_copyable && !has_level).then_some("read_committed");
+    let isolation = args.isolation_level.as_deref().or(default).map(|level| (ISOLATION_LEVEL, level));
     [&[("allow.auto.create.topics", "false")], isolation.as_slice(), more].concat()
 }
 
@@ -99,6 +105,7 @@ fn consumer_settings<'a>(args: &'a Consume, more: &[(&'a str, &'a str)]) -> Vec<
 async fn consume_without_group(args: &Consume, client: &Client, printer: &Printer) -> Outcome {
     let partitions = selected_partitions(args, client).await?;
     let starts = start_offsets(args, client, &partitions).await?;
+    let open_transactions = open_transactions(args, client, &partitions);
     let ends = end_offsets(args, client, &partitions).await?;
 
     let mut builder = client.consumer();
@@ -108,25 +115,44 @@ async fn consume_without_group(args: &Consume, client: &Client, printer: &Printe
     let mut consumer = builder.start();
     let positions = consumer.positions();
     if args.partition.is_empty() && args.to.is_none() && !args.exit_eof {
-        tokio::spawn(assign_new_partitions(client.admin(), args.topic.name().clone(), positions));
+        tokio::spawn(assign_new_partitions(client.admin(), args.topic.name().clone(), positions.clone()));
     }
 
     match read_options(args, client, printer).print_assigned(&mut consumer, &ends).await {
-        Ok(()) => Ok(()),
+        Ok(()) => {
+            if let Some(open) = open_transactions {
+                // A partition that has reached `--to` may no longer be assigned.
+                let position = |partition| positions.position(args.topic.name(), partition);
+                open.report(|partition| position(partition).or(ends.get(&partition).copied())).await;
+            }
+            Ok(())
+        }
         Err(ReadError::Consumer(error)) => Err(failure_with_offset_range(args, client, error).await),
         Err(ReadError::Other(failure)) => Err(failure),
     }
 }
 
+/// Finds the open transactions at which a read to the end may stop.
+fn open_transactions(args: &Consume, client: &Client, partitions: &[i32]) -> Option<OpenTransactions> {
+    // A read with `--max` may end before it has needed every partition.
+    let may_stop = reads_to_end(args)
+        && args.max.is_none()
+        && client.config().isolation_level == IsolationLevel::ReadCommitted;
+    may_stop.then(|| OpenTransactions::find(client.admin(), args.topic.name(), partitions))
+}
+
+fn reads_to_end(args: &Consume) -> bool {
+    args.exit_eof || args.to == Some(Position::End)
+}
+
 fn read_options<'a>(args: &'a Consume, client: &'a Client, printer: &'a Printer) -> Reading<'a> {
-    let reads_to_end = args.exit_eof || args.to == Some(Position::End);
     Reading {
         client,
         printer,
         topic: args.topic.name(),
         max_records: args.max.unwrap_or(u64::MAX),
         exits_at_end: args.exit_eof,
-        stall_timeout: reads_to_end.then(|| args.connection.timeout.unwrap_or(STALL_TIMEOUT)),
+        stall_timeout: reads_to_end(args).then(|| args.connection.timeout.unwrap_or(STALL_TIMEOUT)),
         on_retry: &drop,
     }
 }
@@ -160,9 +186,10 @@ async fn join_group(args: &Consume, group: &str, printer: &Printer, mut interrup
     let interrupted = || Err(Failure::of(Kind::Interrupted, "interrupted"));
     let setup = async {
         let client = connect_as(&args.connection, ClientKind::Consumer, &extra).await?;
-        Outcome::Ok((selected_partitions(args, &client).await?.len(), client))
+        let partitions = selected_partitions(args, &client).await?;
+        Outcome::Ok((partitions.len(), open_transactions(args, &client, &partitions), client))
     };
-    let (count, client) = tokio::select! {
+    let (count, open_transactions, client) = tokio::select! {
         _ = interrupts.recv() => return interrupted(),
         ready = setup => ready?,
     };
@@ -179,6 +206,10 @@ async fn join_group(args: &Consume, group: &str, printer: &Printer, mut interrup
         () = Box::pin(diagnose_retried_errors(args, group, errors)) => Ok(()),
         () = until_others_own_all(&client, &member, args.topic.name(), count), if args.exit_eof => Ok(()),
     };
+
+    if let (Ok(()), Some(open)) = (&outcome, open_transactions) {
+        open.report(|partition| member.positions().position(args.topic.name(), partition)).await;
+    }
 
     // Of several failures, the most important is reported: a failed read, then a failed close, then Ctrl-C.
     let closed = consumer.close().await.map_err(Failure::from);

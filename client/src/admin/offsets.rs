@@ -203,16 +203,25 @@ impl Admin {
         &self,
         requested: &[(String, i32, OffsetSpec)],
     ) -> Vec<((String, i32), Result<FoundOffset, Error>)> {
+        self.list_offsets_with_isolation(requested, self.shared.config.isolation_level).await
+    }
+
+    /// Like [`Admin::list_offsets`], at another isolation level than the client's.
+    pub async fn list_offsets_with_isolation(
+        &self,
+        requested: &[(String, i32, OffsetSpec)],
+        isolation: IsolationLevel,
+    ) -> Vec<((String, i32), Result<FoundOffset, Error>)> {
         let limit = self.shared.config.default_api_timeout;
         let deadline = call_started() + limit;
-        let batched = &batched_requests(&self.shared, requested, deadline).await;
+        let batched = &batched_requests(&self.shared, requested, isolation, deadline).await;
 
         let lookups = requested.iter().map(|(topic, partition, spec)| async move {
             let key = (topic.clone(), PartitionIndex(*partition));
             let batched_request = batched.get(&(key.clone(), spec.code()));
             let result = match OptionFuture::from(batched_request.cloned()).await {
                 Some(found) if found.contains_key(&key) => Ok(found[&key]),
-                _ => find_offset(&self.shared, &key, *spec, deadline, limit).await,
+                _ => find_offset(&self.shared, &key, *spec, isolation, deadline, limit).await,
             };
             ((topic.clone(), *partition), result)
         });
@@ -258,6 +267,7 @@ type BatchedRequest<'a> = future::Shared<BoxFuture<'a, Arc<BTreeMap<PartitionKey
 async fn batched_requests<'a>(
     shared: &'a Shared,
     requested: &[(String, i32, OffsetSpec)],
+    isolation: IsolationLevel,
     deadline: Instant,
 ) -> BTreeMap<(PartitionKey, i64), BatchedRequest<'a>> {
     // Waiting for metadata and the batched requests each get a quarter of the time, which leaves at least
@@ -287,13 +297,7 @@ async fn batched_requests<'a>(
         let (keys, lookups): (Vec<_>, Vec<_>) = group.into_iter().unzip();
         let send = async move {
             let connection = shared.broker(leader, Lane::Control).await?;
-            request_offsets(
-                &connection,
-                &lookups,
-                shared.config.isolation_level,
-                shared.config.request_timeout,
-            )
-            .await
+            request_offsets(&connection, &lookups, isolation, shared.config.request_timeout).await
         };
         let found = within("finding offsets", time_limit, send).map(|response| {
             let results = response.flatten().unwrap_or_default().into_iter();
@@ -311,6 +315,7 @@ async fn find_offset(
     shared: &Shared,
     key: &PartitionKey,
     spec: OffsetSpec,
+    isolation: IsolationLevel,
     deadline: Instant,
     limit: Duration,
 ) -> Result<FoundOffset, Error> {
@@ -319,7 +324,7 @@ async fn find_offset(
 
     let mut last: Option<Error> = None;
     for failures in 0.. {
-        let attempt = find_offset_once(shared, key, spec, deadline);
+        let attempt = find_offset_once(shared, key, spec, isolation, deadline);
         match tokio::time::timeout_at(deadline, attempt).await {
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(error)) if !error.is_retriable() => return Err(error),
@@ -350,6 +355,7 @@ async fn find_offset_once(
     shared: &Shared,
     key: &PartitionKey,
     spec: OffsetSpec,
+    isolation: IsolationLevel,
     deadline: Instant,
 ) -> Result<FoundOffset, Error> {
     let left = deadline.saturating_duration_since(Instant::now());
@@ -357,7 +363,7 @@ async fn find_offset_once(
     let connection = shared.broker(leader.id, Lane::Control).await?;
     let requested = [(key.clone(), spec, partition.leader_epoch)];
     let wait = shared.config.request_timeout.min(left);
-    let responses = request_offsets(&connection, &requested, shared.config.isolation_level, wait).await?;
+    let responses = request_offsets(&connection, &requested, isolation, wait).await?;
     responses.into_iter().next().map_or_else(|| Err(left_out(key, leader.id)), |(_, result)| result)
 }
 

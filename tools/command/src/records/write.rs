@@ -60,6 +60,8 @@ struct Tally {
     delivered: u64,
     failed: u64,
     first_failure: Option<Failure>,
+    /// Why the offsets could not be printed.
+    output_failure: Option<Failure>,
 }
 
 impl Tally {
@@ -104,11 +106,7 @@ impl Writing<'_> {
                 Err(error) => Err(line_failure(error, limit)),
             };
             match sent {
-                Ok(delivery) => {
-                    if deliveries.send(delivery).await.is_err() {
-                        break;
-                    }
-                }
+                Ok(delivery) => deliveries.send(delivery).await.map_err(Failure::error)?,
                 Err(error) => {
                     failure = Some(error);
                     break;
@@ -126,9 +124,9 @@ impl Writing<'_> {
 
         drop(deliveries);
         producer.flush().await;
-        let tally = tally_task.await.map_err(Failure::error)??;
+        let tally = tally_task.await.map_err(Failure::error)?;
         tally.print();
-        failure.or(tally.first_failure).map_or(Ok(()), Err)
+        failure.or(tally.first_failure).or(tally.output_failure).map_or(Ok(()), Err)
     }
 
     /// Converts line `number` to a record, and queues it in the producer.
@@ -218,20 +216,25 @@ fn line_failure(error: LineError, max_request_size: usize) -> Failure {
 }
 
 /// Awaits and counts the deliveries in input order. Notifies `expired` whenever a delivery times out.
+///
+/// A closed or full standard output ends only the printing, so that the rest of the input is still written.
 async fn await_deliveries(
     mut deliveries: mpsc::Receiver<Delivery>,
-    show: Option<Output>,
+    mut show: Option<Output>,
     expired: Arc<Notify>,
-) -> Outcome<Tally> {
+) -> Tally {
     let mut tally = Tally::default();
     while let Some(delivery) = deliveries.recv().await {
         match delivery.await {
             Ok(stored) => {
                 tally.delivered += 1;
-                if let Some(output) = show
-                    && print_stored(&stored, output)? == Written::Closed
-                {
-                    return Ok(tally);
+                match show.map(|output| print_stored(&stored, output)) {
+                    None | Some(Ok(Written::Yes)) => {}
+                    Some(Ok(Written::Closed)) => show = None,
+                    Some(Err(failure)) => {
+                        show = None;
+                        tally.output_failure = Some(failure);
+                    }
                 }
             }
             Err(error) => {
@@ -244,7 +247,7 @@ async fn await_deliveries(
             }
         }
     }
-    Ok(tally)
+    tally
 }
 
 /// Prints a failed delivery, up to a limit. `failed` counts the failures so far, including this one.
