@@ -58,8 +58,11 @@ def test_the_records_survive_one_lost_volume_then_two_then_all():
     follow("Install the chart")
     with stock_clients(Release()) as advance:
         lost = disk_of("kafka-1")
+        minikafka("topic create sole --assignment 1")
         lose_volume("kafka-1")
+        # The pod becomes ready while that partition waits, or the rollout would not end.
         follow("Replace a lost volume")
+        minikafka("topic delete sole")
         assert disk_of("kafka-1") != lost
         assert list(disk_of("kafka-1").glob("logs/orders-0/*.log"))
         advance()

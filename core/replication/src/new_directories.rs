@@ -21,6 +21,8 @@
 //! looks like. But if several logs were new and all except one have their directories back, the last is
 //! probably an unmounted volume too. With `min.insync.replicas=1` it may hold the only copy of a record, so
 //! the leader keeps waiting for it.
+//!
+//! A sole replica has no other log to fall back on, so it waits whenever it lacks its own.
 
 use std::fmt;
 
@@ -146,6 +148,13 @@ impl Leader {
     /// partition could not resume anyway, because a follower has not reported its log end or no replica has a
     /// log that could be used.
     fn too_many_new_logs(&self, replica: &ReplicaState) -> Option<NewDirectories> {
+        // The replicas that a reassignment is adding do not count: they can only copy from this one.
+        let is_sole_replica = self.followers.keys().all(|id| replica.adding.contains(id));
+        if is_sole_replica && replica.is_new && replica.lacks_log() {
+            let brokers = vec![replica.broker_id];
+            return Some(NewDirectories { brokers, is_every_replica: true, absent: Vec::new() });
+        }
+
         let has_usable_log = match replica.severity()? {
             Severity::Superseded => true,
             severity @ Severity::TailLost(_) => {
@@ -269,22 +278,22 @@ impl fmt::Display for NewDirectories {
                 format_brokers(&self.absent)
             );
         }
+
+        let election =
+            if self.is_every_replica { "--all --type empty" } else { "TOPIC -p PARTITION --type unclean" };
         if let [broker] = self.brokers[..] {
             return write!(
                 f,
                 "broker {broker} is still on a new data directory, and its previous one may have the only copies of \
                  committed records. Restart it on that: check log.dirs and its mount. If it is gone for good, run \
-                 `minikafka leader elect TOPIC -p PARTITION --type unclean`"
+                 `minikafka leader elect {election}`"
             );
         }
 
-        let (holders, election) = if self.is_every_replica {
-            ("any records are only in their previous ones", "--all --type empty")
+        let holders = if self.is_every_replica {
+            "any records are only in their previous ones"
         } else {
-            (
-                "their previous ones may have the only copies of committed records",
-                "TOPIC -p PARTITION --type unclean",
-            )
+            "their previous ones may have the only copies of committed records"
         };
         write!(
             f,

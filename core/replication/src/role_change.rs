@@ -317,6 +317,7 @@ impl ReplicaState {
         let is_first_metadata = self.partition_epoch.is_none();
         self.partition_epoch = Some(metadata.partition_epoch);
         self.replicas.clone_from(&metadata.replicas);
+        self.adding.clone_from(&metadata.adding);
         self.needed_by_reassignment.clone_from(&metadata.needed_by_reassignment);
         self.all_in_sync = metadata.replicas.iter().all(|id| metadata.isr.contains(id));
         self.in_isr = metadata.isr.contains(&self.broker_id);

@@ -39,6 +39,8 @@ pub(crate) struct ReplicaState {
     pub(crate) brokers: Brokers,
     /// The assigned replicas, in the order of preference.
     pub(crate) replicas: Vec<BrokerId>,
+    /// The replicas that a reassignment is adding and that cannot be elected yet.
+    pub(crate) adding: BTreeSet<BrokerId>,
     /// The replicas that a reassignment needs in the ISR in order to complete.
     pub(crate) needed_by_reassignment: BTreeSet<BrokerId>,
     /// Whether the ISR in the metadata holds every assigned replica.
@@ -120,6 +122,7 @@ impl ReplicaState {
             partition_epoch: None,
             brokers: Brokers::new(),
             replicas: Vec::new(),
+            adding: BTreeSet::new(),
             needed_by_reassignment: BTreeSet::new(),
             all_in_sync: false,
             in_isr: false,

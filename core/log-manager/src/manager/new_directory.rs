@@ -1,6 +1,6 @@
 //! Starts a broker without its logs, as after a disk was replaced or was not mounted.
 //!
-//! The records may still be on the previous disk, so each absent log that has other replicas is marked as
+//! The records may still be on the previous disk, so each absent log is marked as
 //! *new* until it is in sync. If so many of a partition's logs are new that a committed record could be
 //! missing from all the remaining logs, the leader takes no writes. It waits until the brokers return with
 //! their previous directories, or until the operator *releases* the partition, which gives those records up.
@@ -10,7 +10,7 @@
 //! - The marks survive a restart. They are dropped if the operator copies the previous directory over the new
 //!   one, which brings the previous directory id back.
 //! - A partition that never had records waits too, because no node can tell that it was empty.
-//! - A single new log normally blocks nothing, but a leader that has seen several at once may keep waiting
+//! - A single new log among several replicas normally blocks nothing, but a leader that has seen several at once may keep waiting
 //!   for the last of them. It remembers this only in memory, so that wait ends if the leader restarts on its
 //!   new directory.
 
@@ -25,22 +25,21 @@ use crate::marked_logs::MarkedLogs;
 use crate::runtime::Runtime;
 use crate::store::Source;
 
-/// Marks the `replicated` logs that were not found at start-up, if the broker may have them in another
-/// directory. If the file of marks is damaged, all `replicated` logs are marked. Marks of other logs are
-/// dropped.
+/// Marks the logs that were not found at start-up, if the broker may have them in another directory. If the
+/// file of marks is damaged, all logs are marked. Marks of logs that are no longer assigned are dropped.
 pub(super) fn mark_new_logs(
     new_logs: &mut MarkedLogs,
     sources: &[(TopicPartition, Source)],
-    replicated: &BTreeSet<TopicPartition>,
     had_other_directory: bool,
 ) {
+    let assigned = BTreeSet::from_iter(sources.iter().map(|(at, _)| *at));
     if new_logs.is_damaged() {
-        new_logs.extend(replicated);
+        new_logs.extend(&assigned);
     } else if had_other_directory {
         let absent = sources.iter().filter(|(_, source)| !matches!(source, Source::Existing(_)));
         new_logs.extend(&absent.map(|(at, _)| *at).collect());
     }
-    new_logs.retain(|at| replicated.contains(at));
+    new_logs.retain(|at| assigned.contains(at));
 }
 
 impl<H: Clone> LogManager<H> {

@@ -90,7 +90,7 @@ impl<H: Clone> LogManager<H> {
 
         self.reclaim_shared_directories(rt, &image, &mut partitions);
         let LoadPlan { sources, wiped_leaders, mut copying } =
-            self.plan_load(rt, &image, &mut partitions, &damaged, wiped, has_stale_marker);
+            self.plan_load(&image, &mut partitions, &damaged, wiped, has_stale_marker);
         // A checkpoint entry without a directory means a lost log. With these entries, the next start also
         // treats the logs as missing instead of creating empty ones.
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
@@ -99,7 +99,7 @@ impl<H: Clone> LogManager<H> {
         self.forget_unassigned_logs(rt, &image, &partitions);
 
         // Mark the logs that must be compared with the other replicas before they are trusted. A log without
-        // other replicas is never marked. There are four kinds of mark:
+        // other replicas can only be new. There are four kinds of mark:
         //
         // - superseded: the broker has run on another directory since it last used this one.
         // - new: the log is absent, but may exist on a previous disk.
@@ -116,7 +116,7 @@ impl<H: Clone> LogManager<H> {
         if has_earlier_files {
             new_logs.drop_if_foreign();
         }
-        mark_new_logs(&mut new_logs, &sources, &replicated(), wiped || is_on_former_directory);
+        mark_new_logs(&mut new_logs, &sources, wiped || is_on_former_directory);
         if restored.is_damaged() {
             restored.extend(&replicated());
         }
@@ -192,7 +192,6 @@ impl<H: Clone> LogManager<H> {
     /// of `directories`, so those that remain are strays.
     fn plan_load(
         &self,
-        rt: &impl Runtime<Handle = H>,
         image: &RegisteredImage,
         directories: &mut BTreeMap<CheckpointName, PartitionDir>,
         damaged: &[DamagedCopy],
@@ -220,19 +219,13 @@ impl<H: Clone> LogManager<H> {
                 None if self.store.had_log(&name) => Source::Missing,
                 // The directory is not this topic's, and the operator has agreed to start without a log.
                 Some(dir) if self.store.accepts_loss(&dir) => Source::New,
-                // An empty log that is elected would make the other replicas truncate everything.
-                _ if may_lack_logs && others_will_follow(self.config.broker, state) => {
+                // An empty log that is elected would make the other replicas truncate everything. A sole
+                // replica would reuse the offsets of the records in its previous directory.
+                _ if (may_lack_logs && others_will_follow(self.config.broker, state))
+                    || (wiped && leads_next(self.config.broker, state)) =>
+                {
                     plan.wiped_leaders.push((name, Some(Offset::ZERO)));
                     Source::Missing
-                }
-                None if wiped && leads_next(self.config.broker, state) => {
-                    let reason =
-                        "The log directory is new and there is no other replica; starting empty".to_owned();
-                    rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
-                    let reason = "the broker has started on a new data directory, so any records of this sole \
-                                  replica are only in its previous one";
-                    rt.emit(LogEvent::records_lost(topic, at, reason.to_owned()));
-                    Source::New
                 }
                 _ => Source::New,
             };

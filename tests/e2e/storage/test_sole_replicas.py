@@ -1,0 +1,71 @@
+"""A partition with one replica waits for its previous directory, as replicated partitions do."""
+
+import pytest
+from clients import produce_all, read_all, reassign
+from cluster import LAB, Cluster
+from damaged_logs import blocked, start, write
+from deployment import mount, unmount
+from error_codes import ErrorCode
+from runner import minikafka
+from waiting import wait
+
+VALUES = [b"%d" % n for n in range(10)]
+ONE_BROKER = ("--brokers=1", "--controllers=1")
+
+
+def start_without_volume(c, topics=("t",)):
+    for topic in topics:
+        c.create(topic, [[1]])
+        assert not any(error for _, error, _ in produce_all(c.bootstrap, topic, VALUES))
+    broker = c.brokers[1]
+    broker.stop()
+    volume = unmount(broker)
+    # This also waits until the broker is ready, as a pod's probe does.
+    start(broker)
+    return volume
+
+
+def test_it_waits_until_its_volume_returns_or_it_is_released():
+    with Cluster(*ONE_BROKER, timers=LAB) as c:
+        broker = c.brokers[1]
+        volume = start_without_volume(c, ("t", "released"))
+        for is_restarted in (False, True):
+            if is_restarted:
+                broker.stop()
+                start(broker)
+            blocked(c, "t", 1)
+            assert write(broker, "t")[0] == ErrorCode.KAFKA_STORAGE_ERROR
+        explained = minikafka("explain --cluster", bootstrap=c.bootstrap, code=None).stdout
+        assert "minikafka leader elect --all --type empty" in " ".join(explained.split())
+
+        blocked(c, "released", 1)
+        elected = minikafka("leader elect released --type empty", bootstrap=c.bootstrap)
+        assert elected.stdout == "released-0: elected\n"
+        assert produce_all(c.bootstrap, "released", [b"new"]) == [(b"new", None, 0)]
+        assert write(broker, "t")[0] == ErrorCode.KAFKA_STORAGE_ERROR
+
+        broker.stop()
+        mount(broker, volume)
+        start(broker)
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
+        assert read_all(c.bootstrap, "t") == list(enumerate([*VALUES, b"new"]))
+
+
+def test_a_broker_without_a_lasting_disk_goes_on_if_unclean_elections_are_allowed():
+    with Cluster(*ONE_BROKER, timers=LAB, config={"unclean.leader.election.enable": "true"}) as c:
+        start_without_volume(c)
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, 0)]
+
+
+@pytest.mark.slow
+def test_one_of_several_combined_nodes_waits_also_when_a_replica_is_added():
+    with Cluster("--combined", timers=LAB) as c:
+        start_without_volume(c)
+        blocked(c, "t", 1)
+        reassign(c.brokers[2], "t", [1, 2])
+        wait("it has the replica", lambda: c.state("t", 0, 2))
+        minikafka("wait healthy --timeout 4s", bootstrap=c.bootstrap, code=5)
+        assert c.partition("t")["leader"] == 1
+
+        assert minikafka("leader elect --all --type empty", bootstrap=c.bootstrap).stdout == "t-0: elected\n"
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, 0)]
