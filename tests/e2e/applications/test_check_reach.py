@@ -1,5 +1,6 @@
 """`minikafka check` on applications with their own addresses, formats, state and ways to get their input."""
 
+import contextlib
 import json
 import os
 import signal
@@ -44,7 +45,8 @@ def test_a_settings_file_with_a_variable_a_config_template_and_uuids(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_variable_of_spring_boot(tmp_path):
+def test_the_variable_of_spring_boot(tmp_path, monkeypatch):
+    monkeypatch.setenv("SPRING_KAFKA_BOOTSTRAP_SERVERS", "127.0.0.1:1")
     app = variant(tmp_path, SERVERS, 'os.environ["SPRING_KAFKA_BOOTSTRAP_SERVERS"]')
     code, report = check(tmp_path, *TOPICS, *SHORT, "--", *app)
     assert code == 0, report
@@ -167,6 +169,18 @@ def test_an_application_that_no_kill_reaches_is_no_pass(tmp_path):
     for pid in (tmp_path / "pids").read_text().split():
         os.kill(int(pid), signal.SIGKILL)
     assert code == 3 and "still connected" in report["scenarios"][0]["reason"], report
+
+
+@pytest.mark.slow
+def test_an_application_that_only_sigterm_reaches_is_no_pass(tmp_path):
+    """As behind the client of a container engine, which forwards SIGTERM and cannot forward SIGKILL."""
+    script = """trap 'kill $!; wait $!' TERM
+        env -u MINIKAFKA_CHECK_PROCESS setsid "$0" "$1" >/dev/null 2>&1 & echo $! >>pids; wait"""
+    code, report = check(tmp_path, *TOPICS, *SHORT, "--", "sh", "-c", script, sys.executable, APP)
+    for pid in (tmp_path / "pids").read_text().split():
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(pid), signal.SIGKILL)
+    assert code == 3 and "still connected" in report["scenarios"][1]["reason"], report
 
 
 def test_a_baseline_whose_cluster_fails_gets_a_second_attempt(tmp_path: Path) -> None:

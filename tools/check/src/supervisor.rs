@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use minikafka_explain::ClientActivity;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
@@ -11,9 +12,10 @@ use crate::application::ProcessTree;
 use crate::context::Context;
 use crate::error::Error;
 use crate::observation::{Ending, Instance};
-use crate::wait::POLL_INTERVAL;
+use crate::wait::{POLL_INTERVAL, wait_within};
 
 const RESTART_DELAY: Duration = Duration::from_millis(200);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_CRASH_BACKOFF: Duration = Duration::from_secs(2);
 /// After this many exits while the check waits for progress, the application counts as crash-looping.
 pub(crate) const MAX_FAILED_STARTS: u32 = 3;
@@ -69,8 +71,30 @@ impl<'a> Supervisor<'a> {
 
     /// Starts a new instance when no other is running, without waiting for the timeouts of the old ones.
     pub(crate) async fn restart(&self, supervised: &mut Supervised) -> Result<(), Error> {
+        let ending = self.instances.borrow().last().and_then(|instance| instance.end);
+        if matches!(ending, Some((Ending::Killed, _))) && supervised.zombie.is_none() {
+            self.confirm_stop().await?;
+        }
         self.expire_instances(supervised).await?;
         self.start(supervised)
+    }
+
+    /// Checks that the application's clients have disconnected. If the application outlives its command, as a
+    /// container does behind a script, a kill has no effect and its scenario would pass untested.
+    pub(crate) async fn confirm_stop(&self) -> Result<(), Error> {
+        let options = self.context.launcher.options;
+        let is_application = |it: &ClientActivity| {
+            it.consumes_from.contains(&options.input)
+                || it.produces_to.iter().any(|it| options.is_destination(it))
+        };
+        let is_connected = |it: &ClientActivity| it.connections > 0 && is_application(it);
+        let is_gone = async || !self.context.cluster.clients().await.iter().any(is_connected);
+        if wait_within(DISCONNECT_TIMEOUT, is_gone).await {
+            return Ok(());
+        }
+        let reason = "the application is still connected after its command was killed, so no kill can be tested; run it \
+            in the foreground, and a container directly with `docker run` or `podman run`";
+        Err(Error::Inconclusive(reason.to_owned()))
     }
 
     /// Ends the group memberships and transactions of the old instances. It needs the coordinators.

@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use minikafka_cluster::OAUTH_CLIENT_FILES;
+use minikafka_cluster::{BOOTSTRAP_VARIABLES, OAUTH_CLIENT_FILES};
 use tokio::process::Command;
 
 use crate::error::Error;
@@ -95,12 +95,11 @@ impl Launcher<'_> {
     /// The environment of the user's commands. The variables of `--env` come last, so they take precedence.
     fn variables(&self) -> Vec<(&str, String)> {
         let mut variables = vec![
-            ("KAFKA_BOOTSTRAP_SERVERS", self.bootstrap.clone()),
             (DIRECTORY_VARIABLE, text_of(&self.shared_directory())),
             (PORT_VARIABLE, self.free_port()),
             ("PYTHONUNBUFFERED", "1".to_owned()),
         ];
-        variables.extend(minikafka_cluster::framework_variables().map(|name| (name, self.bootstrap.clone())));
+        variables.extend(BOOTSTRAP_VARIABLES.map(|name| (name, self.bootstrap.clone())));
         variables.extend(self.config_file().map(|path| ("MINIKAFKA_CHECK_CONFIG", path)));
         if let Some(OAuth { token_url, client_secret, directory }) = &self.oauth {
             let [java, librdkafka] = OAUTH_CLIENT_FILES.map(|name| text_of(&directory.join(name)));
@@ -120,6 +119,8 @@ impl Launcher<'_> {
 
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
+        // An enclosing `minikafka run --advertise` sets this to its own cluster.
+        command.env_remove("KAFKA_EXTERNAL_BOOTSTRAP_SERVERS");
         command.envs(self.variables()).stdin(Stdio::null());
         if let Some(directory) = &self.options.working_directory {
             command.current_dir(directory);

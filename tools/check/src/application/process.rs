@@ -12,7 +12,7 @@ use std::time::Duration;
 use minikafka_node::platform::{processes_in_groups, processes_with_variable};
 use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::container::Container;
 
@@ -36,6 +36,8 @@ pub(crate) struct ProcessTree {
     /// The `NAME=value` entry of [`MARKER`] in the environment of this tree.
     marker: String,
     container: Option<Container>,
+    /// Whether only the command has got SIGTERM so far.
+    owes_sigterm: bool,
 }
 
 impl ProcessTree {
@@ -52,8 +54,8 @@ impl ProcessTree {
         match command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
             Ok(child) => {
                 let groups = Vec::from_iter(child.id().into_iter().chain([watchdog.id()]));
-                let mut tree =
-                    Self { child, watchdog, groups, marker: format!("{MARKER}={marker}"), container };
+                let marker = format!("{MARKER}={marker}");
+                let mut tree = Self { child, watchdog, groups, marker, container, owes_sigterm: false };
                 if let (Some(input), Some(id)) = (&mut tree.watchdog.stdin, tree.child.id()) {
                     writeln!(input, "{id}")?;
                 }
@@ -75,8 +77,19 @@ impl ProcessTree {
         self.control(Signal::CONT, "unpause");
     }
 
-    pub(crate) fn terminate(&self) {
-        self.control(Signal::TERM, "kill --signal TERM");
+    /// Sends SIGTERM to the command. The other processes get theirs from [`Self::ends_within`], once the command
+    /// has exited.
+    ///
+    /// Launchers such as `uv run` forward the signal, and a second one would abort the application's shutdown.
+    /// A shell dies without forwarding it.
+    pub(crate) fn terminate(&mut self) {
+        if let Some(container) = &self.container {
+            return container.apply("kill --signal TERM");
+        }
+        if let Some(pid) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process(pid, Signal::TERM);
+        }
+        self.owes_sigterm = true;
     }
 
     /// Sends `signal` to the processes, or applies the equivalent action to the container if there is one.
@@ -95,6 +108,11 @@ impl ProcessTree {
 
     pub(crate) async fn ends_within(&mut self, limit: Duration) -> bool {
         let deadline = Instant::now() + limit;
+        if self.owes_sigterm && timeout_at(deadline, self.child.wait()).await.is_ok() {
+            self.owes_sigterm = false;
+            self.signal(Signal::TERM);
+        }
+
         while !self.has_ended() {
             if Instant::now() > deadline {
                 return false;
@@ -162,6 +180,22 @@ mod tests {
 
     /// A script that takes a while to exit after SIGTERM, and then writes to the file named by its argument.
     const APPLICATION: &str = r#"trap 'trap "" TERM; sleep 0.3; echo closed > "$0"; exit' TERM; echo; while :; do sleep 0.05; done"#;
+
+    #[tokio::test]
+    async fn an_application_gets_one_signal_behind_a_launcher_that_forwards_it() {
+        let application = r#"trap 'echo signal >> "$0"; n=8' TERM; echo; n=1000
+            while [ $((n -= 1)) -gt 0 ]; do sleep 0.05; done"#;
+        let launcher = r#"trap 'sleep 0.2; kill $child' TERM; sh -c "$0" "$1" & child=$!; wait; wait"#;
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("signals");
+        let mut command = Command::new("sh");
+        command.args(["-c", launcher, application]).arg(&file);
+
+        let mut tree = ProcessTree::spawn(command, None).unwrap();
+        tree.child.stdout.as_mut().unwrap().read_u8().await.unwrap();
+        assert!(tree.stop(Duration::from_secs(30)).await);
+        assert_eq!(std::fs::read_to_string(file).unwrap(), "signal\n");
+    }
 
     #[tokio::test]
     async fn a_stop_waits_for_an_application_whose_wrapper_has_cleared_the_environment() {

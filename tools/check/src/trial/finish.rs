@@ -1,8 +1,5 @@
 //! Ends a trial, and collects its observation.
 
-use std::time::Duration;
-
-use minikafka_explain::ClientActivity;
 use tokio::time::Instant;
 
 use super::{Purpose, Trial};
@@ -11,9 +8,6 @@ use crate::observation::Observation;
 use crate::pace::Pace;
 use crate::profile::Profile;
 use crate::supervisor::{LONG_STOP, SHORT_STOP};
-use crate::wait::wait_within;
-
-const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Trial<'_> {
     /// Stops the application gracefully, and completes `observation` with all that it wrote and committed.
@@ -29,7 +23,7 @@ impl Trial<'_> {
         let grace = if self.missing(&observation.judged).is_empty() { SHORT_STOP } else { LONG_STOP };
         self.supervisor.stop(&mut supervised, grace).await;
         if matches!(self.plan.purpose, Purpose::Baseline) {
-            self.confirm_stop().await?;
+            self.supervisor.confirm_stop().await?;
         }
 
         self.cluster.abort_transactions(false).await?;
@@ -80,24 +74,5 @@ impl Trial<'_> {
                 .extend(self.cluster.clients().await.into_iter().flat_map(|it| it.consumes_from));
         }
         Ok(profile)
-    }
-
-    /// Checks that the application's clients have disconnected. If the application outlived its command, the
-    /// faults that kill the command would have no effect.
-    async fn confirm_stop(&self) -> Result<(), Error> {
-        let options = self.options;
-        let is_application = |it: &ClientActivity| {
-            it.consumes_from.contains(&options.input)
-                || it.produces_to.iter().any(|it| options.is_destination(it))
-        };
-        let is_gone =
-            async || !self.cluster.clients().await.iter().any(|it| it.connections > 0 && is_application(it));
-        let reason = "the application is still connected after its command was killed, so no kill can be tested; run it \
-            in the foreground, and a container directly with `docker run` or `podman run`";
-        if wait_within(DISCONNECT_TIMEOUT, is_gone).await {
-            Ok(())
-        } else {
-            Err(Error::Inconclusive(reason.to_owned()))
-        }
     }
 }
