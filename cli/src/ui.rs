@@ -101,18 +101,27 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     if let Some(path) = &args.address_file {
         write_address(path, server.url())?;
     }
-    if args.container.is_some() && fixed_key.is_none() {
-        // In a read-only container, only the log has the address.
-        let _ = write_address(&web_ui::address_file(port), server.url());
-    }
+    // This fails in a read-only container.
+    let has_saved_key = args.container.is_some()
+        && fixed_key.is_none()
+        && write_address(&web_ui::address_file(port), server.url()).is_ok();
     // The printed address may end up in a log. Leave out the key if the user has chosen it, or if the cluster
-    // is secured and the key is available in `--address-file`.
-    let hides_key = fixed_key.is_some() || (secure && args.address_file.is_some());
+    // is secured, unless a terminal is the only way to get it.
+    let hides_key =
+        fixed_key.is_some() || (secure && (args.address_file.is_some() || args.container.is_some()));
     let url = if hides_key { server.public_url() } else { server.url() };
     let page = if recording.is_some() { "?replay" } else { "" };
     recording.into_iter().for_each(|it| server.replay(it));
     let (base, key) = url.split_at(url.find('#').unwrap_or(url.len()));
-    let note = if fixed_key.is_some() { format!(" (its key is {KEY_VARIABLE})") } else { String::new() };
+    let note = if fixed_key.is_some() {
+        format!(" (its key is {KEY_VARIABLE})")
+    } else if hides_key && has_saved_key {
+        " (`minikafka ui` in the container prints its key)".to_owned()
+    } else if hides_key && args.container.is_some() {
+        format!(" (its key cannot be saved: make /tmp writable, or set {KEY_VARIABLE})")
+    } else {
+        String::new()
+    };
     print_line(&format!("web UI: {base}{page}{key}{note}"))?;
 
     tokio::select! {

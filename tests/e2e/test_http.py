@@ -19,6 +19,22 @@ def test_health_of_every_node(c):
 
 
 @on_shared_cluster
+def test_only_the_probes_answer_a_rebound_name(c):
+    def status(node, path, host):
+        request = urllib.request.Request(f"http://{node.http}{path}", headers={"Host": host})
+        try:
+            return urllib.request.urlopen(request, timeout=30).status
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    for node in (c.brokers[1], c.controllers[101]):
+        for path in ("/", "/metrics", "/v1/state", "/v1/config", "/v1/events", "/v1/explain", "/v1/clients", "/v1/trace", "/health/safe-to-stop"):
+            assert status(node, path, "site.example:80") == 403 != status(node, path, "localhost:1"), path
+        for path in ("/health/live", "/health/ready"):
+            assert status(node, path, "site.example") == 200
+
+
+@on_shared_cluster
 def test_state_of_a_leader_and_of_its_followers(c, topic):
     c.create(topic, [[1, 2, 3]])
     clients.produce_all(c.bootstrap, topic, [b"%d" % n for n in range(10)], acks="all")

@@ -16,7 +16,7 @@ WITH_TLS = {"tls": TLS, "metrics": {"secretName": "token"}}
 WITH_SASL = WITH_TLS | {"sasl": {"secretName": "admin"}}
 IMAGE = {"image": {"repository": "minikafka", "tag": "same"}}
 NODE_PORT = {"type": "NodePort"}
-BALANCED = {"type": "LoadBalancer", "host": "kafka-{id}.example.com"}
+BALANCED = {"type": "LoadBalancer", "host": "kafka-{id}.example.com", "sourceRanges": ["0.0.0.0/0"]}
 TIMEOUT = "initial.broker.registration.timeout.ms"
 
 
@@ -77,6 +77,8 @@ def test_the_default_tag_is_this_release():
         ({"rackFrom": "podLabel", "config": {"broker.rack": "a"}}, "remove broker.rack"),
         ({"rackFrom": "nodeList"}, "no node with the label"),
         ({"external": {"type": "LoadBalancer"}}, "set external.host"),
+        ({"external": BALANCED | {"sourceRanges": []}}, "in external.sourceRanges"),
+        (WITH_TLS | {"external": BALANCED | {"sourceRanges": []}}, "in external.sourceRanges"),
         ({"external": BALANCED | {"host": "same"}}, "put {id} in external.host"),
         ({"external": BALANCED | {"addresses": ["a:1"]}}, "set only one"),
         ({"external": NODE_PORT | {"host": "a:1,OPEN://b"}}, "is not HOST:PORT"),
@@ -215,6 +217,11 @@ def test_the_outside_listener_is_secured_like_the_inside_one(values, protocol, e
     assert found["advertised.listeners"].endswith(f",EXTERNAL://{address}")
     assert found["listener.security.protocol.map"].endswith(f",EXTERNAL:{protocol}")
     assert found["listener.name.external.ssl.client.auth"] == "required"
+
+
+@pytest.mark.parametrize("values", [WITH_SASL, WITH_TLS | {"config": {"ssl.client.auth": "required"}}])
+def test_a_load_balancer_with_logins_needs_no_source_ranges(values):
+    assert "Service/kafka-2-external" in objects(external=BALANCED | {"sourceRanges": []}, **values)
 
 
 def test_a_load_balancer_takes_source_ranges_and_annotations_as_text():

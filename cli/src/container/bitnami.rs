@@ -168,7 +168,7 @@ fn set_client_auth(sources: &mut Sources, listeners: &[String], uses_image_store
 /// Creates the PLAIN and SCRAM users, and returns those that are meant for clients.
 fn configure_users(sources: &mut Sources) -> Result<Vec<User>, String> {
     let mut names = take_list(sources, "KAFKA_CLIENT_USERS", "KAFKA_BROKER_USER");
-    let mut passwords = take_list(sources, "KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD");
+    let passwords = take_list(sources, "KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD");
     let broker = sources.take("KAFKA_INTER_BROKER_USER").zip(sources.take("KAFKA_INTER_BROKER_PASSWORD"));
     // The controller's SASL user is not needed, because minikafka's nodes authenticate each other with
     // certificates.
@@ -185,8 +185,7 @@ fn configure_users(sources: &mut Sources) -> Result<Vec<User>, String> {
         mechanisms = sources.get_or_set(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
     }
 
-    // If PLAIN is enabled without any users, take those of a JAAS file, or else Bitnami's default user.
-    let mut uses_default_password = false;
+    // If PLAIN is enabled without any users, take those of a JAAS file, or else Bitnami's default user name.
     let lacks_plain_users =
         mechanisms.contains("PLAIN") && sources.values_of_keys_ending("sasl.jaas.config").is_empty();
     if lacks_plain_users && names.is_empty() {
@@ -198,11 +197,9 @@ fn configure_users(sources: &mut Sources) -> Result<Vec<User>, String> {
             names.push("user".to_owned());
         }
         if passwords.is_empty() && !has_scram_users {
-            uses_default_password = true;
-            passwords.push("bitnami".to_owned());
-            sources.warnings.push(
-                "as in Bitnami's image, `user` logs in with a password that everyone knows; set \
-                 KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
+            return Err(
+                "a SASL listener has no users; set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS. For the \
+                        login of Bitnami's image, which everyone knows, set KAFKA_CLIENT_PASSWORDS=bitnami"
                     .to_owned(),
             );
         }
@@ -221,9 +218,7 @@ fn configure_users(sources: &mut Sources) -> Result<Vec<User>, String> {
         add_plain_users(sources, &listeners, &clients, broker.as_ref());
     }
     let credentials = scram_credentials(sources, &mechanisms, &clients, broker.as_ref());
-    // Bitnami's default password gets no SCRAM credential. A credential is stored in the cluster's metadata,
-    // so it would remain valid after the user has chosen another password.
-    if !credentials.is_empty() && !uses_default_password {
+    if !credentials.is_empty() {
         sources.get_or_set(SCRAM_USERS, &credentials.join(";"));
     }
     Ok(clients)

@@ -122,7 +122,7 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
     let controller_name = controller_names.split(',').next().unwrap_or_default().trim();
     let has_controller_listener = split_listeners(&listeners).any(|(name, ..)| sources.is_controller(name));
     if role.is_controller() && !has_controller_listener {
-        add_controller_listener(sources, controller_name, id, user_set_listeners);
+        add_controller_listener(sources, role, controller_name, id, user_set_listeners);
     }
     if sources.is_derived("controller.listener.names") {
         map_to_plaintext(sources, controller_name);
@@ -156,7 +156,13 @@ fn derive_listeners(sources: &mut Sources, role: Role) -> String {
 }
 
 /// Adds the controller listener, on the port that the list of voters gives for this node, if it gives one.
-fn add_controller_listener(sources: &mut Sources, name: &str, id: &str, user_set_listeners: bool) {
+fn add_controller_listener(
+    sources: &mut Sources,
+    role: Role,
+    name: &str,
+    id: &str,
+    user_set_listeners: bool,
+) {
     let voters = sources.key(VOTERS).unwrap_or_default();
     let own_address = voters.split(',').find_map(|voter| voter.trim().strip_prefix(id)?.strip_prefix('@'));
     let port = own_address.and_then(|address| address.rsplit(':').next()?.parse().ok());
@@ -166,8 +172,21 @@ fn add_controller_listener(sources: &mut Sources, name: &str, id: &str, user_set
     let is_for_zookeeper = sources.is_derived("process.roles")
         && voters.is_empty()
         && (user_set_listeners || sources.key("zookeeper.connect").is_some());
-    let host = if is_for_zookeeper { "localhost" } else { "" };
-    add_listener(sources, name, host, port);
+    // A PLAINTEXT controller admits any broker, and so anyone who wants to get around the logins of a secured
+    // node. To let other brokers join, the user lists the listener.
+    let is_sole_controller = if voters.is_empty() {
+        sources.key(SERVERS).is_none_or(|it| it.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host)))
+    } else {
+        own_address.is_some()
+    };
+    let would_be_open = sources.is_secured() && sources.protocol(name) == SecurityProtocol::Plaintext;
+    let is_secured_single_node = would_be_open && is_sole_controller && is_single_node(sources, role);
+
+    let host = if is_for_zookeeper || is_secured_single_node { "localhost" } else { "" };
+    let listener = add_listener(sources, name, host, port);
+    if is_secured_single_node && own_address.is_some() {
+        sources.set(VOTERS, listener.replace(&format!("{name}://"), &format!("{id}@")));
+    }
 }
 
 /// Gives a host to each advertised listener that has none. By default, a broker advertises what it binds.

@@ -185,7 +185,7 @@ mod tests {
     fn the_name_of_a_group_does_not_make_its_config_a_security_setting() {
         let rules = rules(&[("authorizer.class.name", STANDARD_AUTHORIZER)]);
         let code = |key: &str| text(rules.check_broker(key, Some("50000"), false)).0;
-        assert_eq!(code("vendor.auth.timeout.ms"), 40);
+        assert_eq!(code("ssl.client.auths"), 40);
         for group in ["auth-service", "a/ssl.b", "listener.name.a.sasl.b"] {
             assert_eq!(code(&GroupKey::SESSION_TIMEOUT.stored_name(group)), 0, "{group}");
         }

@@ -67,7 +67,7 @@ external:
   addresses: []
   # For each Service, with {id} replaced.
   annotations: {}
-  # The networks that may reach the load balancers, such as 192.0.2.0/24.
+  # The networks that may reach the load balancers, such as 192.0.2.0/24. Required without SASL or client certificates.
   sourceRanges: []
 
 # Sets broker.rack to the pod's topology.kubernetes.io/zone, unless empty.

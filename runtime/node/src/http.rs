@@ -191,13 +191,12 @@ impl HttpServer {
         faults: Option<Arc<Faults>>,
         shutdown: Shutdown,
     ) -> std::io::Result<()> {
-        let routes = read_only_routes();
-        let guarded = guarded_routes(faults.is_some());
+        let guarded = read_only_routes().merge(control_routes(faults.is_some()));
         let guard = axum::middleware::from_fn_with_state(self.address(), reject_browsers);
         let incarnation = Clock::new().wall_us().unsigned_abs();
         let shared = Shared { handler, faults, started: Instant::now(), incarnation, polls: Arc::default() };
         let routes = HttpRoutes {
-            router: routes.merge(guarded.route_layer(guard)).fallback(unknown_route).with_state(shared),
+            router: probes().merge(guarded.route_layer(guard)).fallback(unknown_route).with_state(shared),
             is_public: |path| matches!(path, "/health/live" | "/health/ready"),
             refusal: match self.access.token {
                 Some(_) => {
@@ -216,12 +215,15 @@ impl HttpServer {
     }
 }
 
+/// The routes for liveness and readiness probes, which anyone may use under any name.
+fn probes() -> Router<Shared> {
+    Router::new().route("/health/live", get(async || "ok\n")).route("/health/ready", get(ready))
+}
+
 /// The routes that only report the node's state.
 fn read_only_routes() -> Router<Shared> {
     Router::new()
         .route("/", get(async || INDEX))
-        .route("/health/live", get(async || "ok\n"))
-        .route("/health/ready", get(ready))
         .route("/metrics", get(metrics))
         .route("/v1/state", get(async |State(s): State<Shared>| Json(s.handler.state())))
         .route("/v1/config", get(async |State(s): State<Shared>| Json(s.handler.config())))
@@ -237,8 +239,8 @@ fn read_only_routes() -> Router<Shared> {
         .route("/v1/trace", get(async |state, params| diagnose(DiagnosticQuery::Trace, state, params).await))
 }
 
-/// The routes that [`reject_browsers`] protects.
-fn guarded_routes(with_faults: bool) -> Router<Shared> {
+/// The routes that also take POST requests.
+fn control_routes(with_faults: bool) -> Router<Shared> {
     let routes = Router::new()
         .route("/health/safe-to-stop", get(safe_to_stop).post(safe_to_stop))
         .route("/v1/watch", post(watch));

@@ -1,4 +1,4 @@
-//! Keeps web pages from injecting faults, taking a stop lease or polling `/v1/watch`.
+//! Keeps web pages from reading a node's state, injecting faults or taking a stop lease.
 //!
 //! Any page can make a browser send a POST request to a loopback port. Browsers add `Origin` to such
 //! requests, and command-line clients do not. After DNS rebinding, a page's requests also carry its domain in
@@ -28,18 +28,15 @@ fn is_local(host: &str) -> bool {
         || host.eq_ignore_ascii_case(&crate::platform::host_name())
 }
 
-/// Middleware that refuses the requests of web pages, except for safe methods such as GET. `Host` is checked
-/// only if the server is `bound` to loopback, because elsewhere clients may use any name for it.
+/// Middleware that refuses the requests of web pages. Without DNS rebinding a page cannot read a response, so
+/// `Origin` is allowed with safe methods such as GET. `Host` is checked only if the server is `bound` to
+/// loopback, because elsewhere clients may use any name for it.
 pub(crate) async fn reject_browsers(
     State(bound): State<SocketAddr>,
     request: Request,
     next: Next,
 ) -> Response {
-    if request.method().is_safe() {
-        return next.run(request).await;
-    }
-
-    let error = if request.headers().contains_key(header::ORIGIN) {
+    let error = if !request.method().is_safe() && request.headers().contains_key(header::ORIGIN) {
         "requests from web pages (with an Origin header) are not allowed; use curl or `minikafka up --lab`"
     } else if bound.ip().is_loopback() && request_host(request.headers()).is_some_and(|host| !is_local(&host))
     {

@@ -14,7 +14,7 @@ from cluster import BINARY, ROOT, eventually, probe
 from config_support import covers
 from crashes import await_exit, node_process
 from namespaces import in_namespaces
-from runner import minikafka
+from runner import minikafka, run_program
 
 UI = "http://127.0.0.1:9442"
 KEY = "a-fixed_key-0123456789"
@@ -111,7 +111,11 @@ def test_health_checks_the_node_whatever_cluster_the_variables_name(request, con
 
 
 @in_namespaces()
-def test_the_web_ui_of_a_secured_node_finds_its_token_and_its_listener(request, containers, tmp_path):
+def test_the_web_ui_of_a_secured_node_finds_its_token_and_its_listener(
+    request, containers, monkeypatch, tmp_path
+):
+    monkeypatch.setenv("MINIKAFKA_UI_PORT", "9442")
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
     (tmp_path / "secrets").write_text("token=token-from-a-provider\n")
     (tmp_path / "client").write_text(
@@ -120,7 +124,6 @@ def test_the_web_ui_of_a_secured_node_finds_its_token_and_its_listener(request, 
     )
     containers.start(
         "a",
-        MINIKAFKA_UI_PORT=9442,
         MINIKAFKA_COMMAND_CONFIG=tmp_path / "client",
         KAFKA_MINIKAFKA_HTTP_TOKEN=f"${{file:{tmp_path}/secrets:token}}",
         CONFIG_PROVIDERS="file",
@@ -131,9 +134,15 @@ def test_the_web_ui_of_a_secured_node_finds_its_token_and_its_listener(request, 
         LISTENER_NAME_EXT_PLAIN_SASL_JAAS_CONFIG=f'{module} user_admin="secret";',
         CREATE_TOPICS="orders:1:1",
     )
-    key = key_of(containers, "a")
-    eventually("it reads the topic", lambda: reads_orders(key), 30)
+    containers.wait_for("a", "web UI: ")
+    key = minikafka("ui").stdout.strip().partition("#key=")[2]
+    assert key and key not in containers.log("a")
+    eventually("it reads the topic", lambda: reads_orders({"Authorization": f"Bearer {key}"}), 30)
     assert call("/v1/snapshot")[0] == 401
+
+    # The controller's listener is derived, and has no login.
+    listening = run_program("ss", "-ltnH", "sport", "=", "9093").stdout.splitlines()
+    assert {line.split()[3] for line in listening} <= {"127.0.0.1:9093", "[::1]:9093"} and listening
 
 
 @in_namespaces()

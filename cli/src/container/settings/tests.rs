@@ -27,6 +27,24 @@ fn the_default_is_one_combined_node() {
 }
 
 #[test]
+fn a_secured_single_node_derives_a_controller_on_loopback() {
+    let controller = |more: &[(&str, &str)]| {
+        let secured = [("KAFKA_ADVERTISED_LISTENERS", "SASL_PLAINTEXT://kafka:9092")];
+        let settings = completed(&[&secured, more].concat(), None);
+        let listener = line(&settings, "listeners").and_then(|all| all.rsplit(',').next());
+        [listener, line(&settings, VOTERS)].map(|value| value.unwrap_or("as given").to_owned())
+    };
+    const VOTERS_VARIABLE: &str = "KAFKA_CONTROLLER_QUORUM_VOTERS";
+    assert_eq!(controller(&[]), ["CONTROLLER://localhost:9093", "1@localhost:9093"]);
+    assert_eq!(controller(&[(VOTERS_VARIABLE, "1@kafka:7")]), ["CONTROLLER://localhost:7", "1@localhost:7"]);
+
+    // Other nodes need the controller if there are several voters, or if the user has listed its listener.
+    assert_eq!(controller(&[(VOTERS_VARIABLE, "1@a:7,2@b:7,3@c:7")]), ["CONTROLLER://:7", "as given"]);
+    let listed = ("KAFKA_LISTENERS", "SASL_PLAINTEXT://:9092,CONTROLLER://:7");
+    assert_eq!(controller(&[listed, (VOTERS_VARIABLE, "1@kafka:7")]), ["as given", "as given"]);
+}
+
+#[test]
 fn only_missing_settings_are_derived() {
     let settings = completed(
         &[
@@ -367,7 +385,7 @@ fn secret_files_serve_any_of_several_controller_listeners() {
 }
 
 #[test]
-fn bitnamis_default_user_exists_only_without_any_other() {
+fn bitnamis_default_password_is_used_only_on_request() {
     let start = |env: &str| {
         let jaas =
             "KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_a=b; };";
@@ -376,8 +394,9 @@ fn bitnamis_default_user_exists_only_without_any_other() {
             &[("jaas", jaas), ("secret", "p1,p2\n")],
         )
     };
-    let default = start("").unwrap().properties;
-    assert!(default.contains("bitnami") && !default.contains("password=bitnami"), "{default}");
+    assert!(start("").unwrap_err().contains("set KAFKA_CLIENT_PASSWORDS=bitnami"));
+    let requested = start("CLIENT_PASSWORDS=bitnami").unwrap().properties;
+    assert!(requested.contains("user_user") && requested.contains("bitnami"), "{requested}");
     let of_listener = "CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256";
     let listed = start(&format!("{of_listener} CLIENT_USERS=a CLIENT_PASSWORDS=p")).unwrap();
     assert!(listed.properties.contains("SCRAM-SHA-256=[name=a,password=p]"));

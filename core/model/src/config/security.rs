@@ -2,7 +2,7 @@
 //!
 //! A node is *secured* if it has an authorizer or uses a listener other than PLAINTEXT. Most settings that
 //! minikafka does not implement only cause a warning. A secured node, however, refuses to start with a
-//! security setting that it cannot apply, such as `ssl.crl.location`, because ignoring it could admit clients
+//! security setting that it cannot apply, such as `principal.builder.class`, because ignoring it could admit clients
 //! that Kafka would refuse.
 
 use std::fmt;
@@ -92,7 +92,7 @@ const SAFE_PREFIXES: &[&str] = &[
     "ssl.secure.random.implementation",
     "ssl.trustmanager.algorithm",
 ];
-/// Substrings which suggest that an unknown key is meant to restrict access.
+/// Substrings which suggest that a key restricts access.
 const RESTRICTION_SUBSTRINGS: &[&str] =
     &["auth", "acl", "cipher", "crl", "ocsp", "principal", "protocols", "revo", "super.user", "verif"];
 
@@ -100,14 +100,10 @@ const RESTRICTION_SUBSTRINGS: &[&str] =
 fn is_safe_to_ignore(key: &str) -> bool {
     let name = ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key);
     let looks_like_restriction = |key: &str| RESTRICTION_SUBSTRINGS.iter().any(|part| key.contains(part));
-    let has_listener_prefix = name != key;
-    // An unknown key is harmless unless it, or the key that it may misspell, looks like a restriction.
-    let is_unknown_and_harmless = || {
-        !has_listener_prefix
-            && broker_key(key).is_none()
-            && !looks_like_restriction(key)
-            && !nearest_key(key).is_some_and(looks_like_restriction)
-    };
+    // Kafka ignores a key that it does not have, so only the misspelling of a restriction matters. With a
+    // prefix, an unknown key may also come from a misspelt listener.
+    let is_unknown_and_harmless =
+        || name == key && broker_key(key).is_none() && !nearest_key(key).is_some_and(looks_like_restriction);
     // These keys are read by the start scripts of container images, not by Kafka.
     let is_for_container = name.ends_with(".filename") || name.ends_with(".credentials");
     is_for_container || SAFE_PREFIXES.iter().any(|start| name.starts_with(start)) || is_unknown_and_harmless()
@@ -294,7 +290,6 @@ mod tests {
             "principal.builder.class=com.example.Builder",
             "authorizer.class.name=com.example.Authorizer",
             "delegation.token.secret.key=x",
-            "ssl.crl.location=/crl.pem",
             "super.users=admin",
             "security.inter.broker.protocol=SASL_PLAINTEXT",
             "listener.name.sasl_ssl.plain.sasl.server.callback.handler.class=com.example.Handler",
@@ -318,6 +313,8 @@ mod tests {
         }
         for line in [
             "ssl.keymanager.algorithm=PKIX",
+            "ssl.crl.location=/crl.pem",
+            "sasl.oauthbearer.expected.scope=test",
             "security.protocol=SASL_SSL",
             "sasl.mechanism=PLAIN",
             "sasl.kerberos.service.name=kafka",

@@ -57,6 +57,11 @@
 {{- if and $external.sourceRanges (not $isBalanced) }}
   {{- fail (cat "external.sourceRanges cannot restrict a" $external.type "so remove it, or set external.type=LoadBalancer") }}
 {{- end }}
+{{- $needsCertificates := and .Values.tls.secretName (include "minikafka.config" . | contains `ssl.client.auth":"required"`) }}
+{{- if and $isBalanced (not (or $external.sourceRanges .Values.sasl.secretName $needsCertificates)) }}
+  {{- fail (cat "without SASL or client certificates, anyone who reaches a load balancer can read and delete all data."
+    "Set sasl.secretName, or list the clients' networks in external.sourceRanges, where 0.0.0.0/0 admits everyone") }}
+{{- end }}
 {{- if and .Values.tls.secretName (include "minikafka.advertisesNodeIp" .) }}
   {{- fail "set external.host to a name in tls.crt, because clients could not verify the address of a Kubernetes node" }}
 {{- end }}
