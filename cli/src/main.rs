@@ -73,9 +73,11 @@ fn main() -> ExitCode {
     if let Command::Up(args) = &arguments.command
         && !args.background
     {
-        // Invalid node counts are ignored here, because `up` itself reports them.
-        if let Ok(shape) = up::resolved_shape(args) {
-            commands::warn_for_cluster(args, shape);
+        // Errors are ignored here, because `up` itself reports them.
+        if let Ok(shape) = up::resolved_shape(args)
+            && let Ok(settings) = up::Settings::of(args, shape)
+        {
+            commands::warn_for_cluster(settings.given(), shape);
         }
         if args.detach {
             return up::detach().map_or_else(|failure| failure.report(output), ExitCode::from);
@@ -146,9 +148,9 @@ fn log_config_warnings() {
     tracing_subscriber::registry().with(stderr).with(filter).init();
 }
 
-/// Runs a subcommand. Before an action that cannot be undone, it may ask the user to confirm the cluster.
+/// Runs a subcommand. Before a change, it makes sure that the user means this cluster.
 fn run(command: &Command) -> Outcome {
-    if let Some((action, connection)) = command.irreversible_action().zip(command.connection()) {
+    if let Some((action, connection)) = command.change().zip(command.connection()) {
         connection.confirm_cluster(action)?;
     }
     match command {

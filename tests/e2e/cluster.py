@@ -242,7 +242,7 @@ class Cluster:
 
     def up(self):
         begun = time.monotonic()
-        self.supervisor = subprocess.Popen([self.binary, "up", "--json", "--until-eof", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides],
+        self.supervisor = subprocess.Popen([self.binary, "up", "--json", "--until-eof", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides, *self._kafka_defaults()],
                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True)
         crashes.forget(self.supervisor.pid)
         self.talk = []
@@ -255,6 +255,12 @@ class Cluster:
         self.brokers = {n.id: n for n in nodes if n.kafka}
         self.controllers = {n.id: n for n in nodes if n.role == "controller"}
         self.bootstrap = ",".join(n.kafka for n in self.brokers.values())
+
+    def _kafka_defaults(self):
+        """Most tests expect Kafka's replication defaults. Those of the lab get what its users get."""
+        if self.binary != BINARY or "--lab" in self.flags or (self.data / "minikafka-up.json").exists():
+            return []
+        return ["--unset=default.replication.factor", "--unset=min.insync.replicas"]
 
     def _listen(self, process):
         for line in process.stdout:

@@ -151,8 +151,10 @@ pub(crate) enum Command {
 ///
 /// Controllers (ids from 101) and brokers (ids from 1) run as separate processes on 127.0.0.1. With base port
 /// P, brokers listen on P, P+2, P+4 and so on, and controllers from P+100. HTTP ports start at P+200 for
-/// brokers and at P+300 for controllers. A restart in the same directory keeps all data. Ctrl-C stops the
-/// brokers and then the controllers; a second Ctrl-C kills them.
+/// brokers and at P+300 for controllers. A restart in the same directory keeps all data and settings. Ctrl-C
+/// stops the brokers and then the controllers; a second Ctrl-C kills them.
+///
+/// A new cluster of three or more brokers has default.replication.factor=3 and min.insync.replicas=2.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka up
@@ -161,7 +163,8 @@ pub(crate) enum Command {
   minikafka up --secure
   minikafka up --secure --oauth 30s
   minikafka up --brokers 1 --controllers 1 --fresh
-  minikafka up --combined -X min.insync.replicas=2
+  minikafka up --combined -X log.retention.ms=-1
+  minikafka up --unset log.retention.ms
   minikafka up -X 1:broker.rack=a -X 2:broker.rack=b -X 3:broker.rack=c
   minikafka up --advertise host.docker.internal
   minikafka up --base-port 19092 --data-dir /srv/minikafka --json")]
@@ -192,9 +195,12 @@ pub(crate) struct Up {
     /// Also serve containers or other machines, which know this one as HOST, on ports from P+250
     #[arg(long, value_name = "HOST")]
     pub(crate) advertise: Option<ExternalHost>,
-    /// Set a config on all nodes, or with ID:KEY=VALUE on one
+    /// Set a config on all nodes, or with ID:KEY=VALUE on one; it stays set at later starts
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
+    /// Drop the KEY or ID:KEY of an earlier -X; may be repeated
+    #[arg(long, value_name = "KEY")]
+    pub(crate) unset: Vec<String>,
     /// Require TLS, SASL and ACLs, and write credentials to DIR/security [default: as in the data directory]
     #[arg(long)]
     pub(crate) secure: bool,
@@ -467,7 +473,8 @@ pub(crate) struct Consume {
     /// Stop after this many records
     #[arg(short = 'c', long, value_name = "N")]
     pub(crate) max: Option<u64>,
-    /// read_committed hides aborted records and stops at an open transaction [default: read_uncommitted]
+    /// read_committed hides aborted records and stops at an open transaction
+    /// [default: read_committed with -o json, otherwise read_uncommitted]
     #[arg(long, value_name = "LEVEL", value_parser = ["read_uncommitted", "read_committed"])]
     pub(crate) isolation_level: Option<String>,
     /// Output template for each record
@@ -530,15 +537,29 @@ impl Command {
         if json { Output::Json } else { Output::Table }
     }
 
-    /// Names the command's action, such as "Delete", if it cannot be undone. Returns `None` for other
-    /// commands.
-    pub(crate) fn irreversible_action(&self) -> Option<&'static str> {
+    /// Names what the command does to the cluster of its [connection](Self::connection), such as "Delete".
+    /// Returns `None` if it only reads.
+    pub(crate) fn change(&self) -> Option<&'static str> {
+        let moves = |options: &MoveOptions, action| (!options.dry_run).then_some(action);
         match self {
+            Command::Topic(Topic::Create(args)) if !args.validate_only => Some("Create the topic"),
+            Command::Topic(Topic::Alter(args)) if !args.validate_only => Some("Add partitions"),
             Command::Topic(Topic::Delete(_)) | Command::Group(Group::Delete(_)) => Some("Delete"),
             Command::Group(Group::Reset(args)) if !args.dry_run => Some("Reset the offsets"),
-            Command::Cluster(Cluster::Remove(_)) | Command::Quorum(Quorum::Remove(_)) => {
-                Some("Remove the node")
+            Command::Produce(_) => Some("Write"),
+            Command::Consume(args) if args.group.is_some() => Some("Join the group"),
+            Command::Leader(Leader::Elect(_)) => Some("Elect leaders"),
+            Command::Partition(Partition::Reassign(_)) => Some("Move replicas"),
+            Command::Configs(Configs::Set(args)) if !args.validate_only => Some("Change the config"),
+            Command::Configs(Configs::Unset(args)) if !args.validate_only => Some("Change the config"),
+            Command::Features(args) if !args.levels.is_empty() && !args.validate_only => {
+                Some("Change the features")
             }
+            Command::Quorum(Quorum::Add(_)) => Some("Add the voter"),
+            Command::Quorum(Quorum::Remove(_)) => Some("Remove the node"),
+            Command::Cluster(Cluster::Remove(args)) => moves(&args.options, "Remove the node"),
+            Command::Cluster(Cluster::Balance(args)) => moves(&args.options, "Move replicas"),
+            Command::Cluster(Cluster::Drain(args)) => moves(&args.options, "Move replicas"),
             _ => None,
         }
     }
@@ -611,6 +632,10 @@ mod tests {
         assert!(duration("0s").is_err() && duration("soon").is_err() && duration("1y").is_err());
         assert_eq!(position("-5"), Ok(Position::BeforeEnd(5)));
         assert_eq!(position("@7"), Ok(Position::Time(7)));
+        assert_eq!(position("@1793612345000"), Ok(Position::Time(1_793_612_345_000)));
+        for other_unit in ["@1793612345", "@1793612345000000", "@1793612345000000000"] {
+            assert!(position(other_unit).unwrap_err().ends_with("write @1793612345000"), "{other_unit}");
+        }
         assert_eq!(position("12"), Ok(Position::Offset(12)));
         assert!(position("middle").is_err() && position("--5").is_err());
         assert_eq!(assignment("1:2,2:1"), Ok(Assignment(vec![vec![1, 2], vec![2, 1]])));

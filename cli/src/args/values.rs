@@ -71,12 +71,24 @@ pub(super) fn position(text: &str) -> Result<Position, String> {
         "beginning" | "earliest" | "start" => Ok(Position::Beginning),
         "end" | "latest" => Ok(Position::End),
         _ => match (text.strip_prefix('@'), text.strip_prefix('-')) {
-            (Some(time), _) => time.parse().map(Position::Time).map_err(|_| invalid()),
+            (Some(time), _) => time.parse().map_err(|_| invalid()).and_then(unix_millis).map(Position::Time),
             (_, Some(before)) if before.starts_with('-') => Err(invalid()),
             (_, Some(before)) => before.parse().map(Position::BeforeEnd).map_err(|_| invalid()),
             _ => text.parse().map(Position::Offset).map_err(|_| invalid()),
         },
     }
+}
+
+/// Refuses a time in another unit, which would silently select the start or the end of the log. As milliseconds,
+/// these values are in early 1970 or after the year 33000.
+fn unix_millis(time: i64) -> Result<i64, String> {
+    let (unit, millis) = match time.checked_ilog10().map(|exponent| exponent + 1) {
+        Some(10) => ("seconds", time * 1000),
+        Some(16) => ("microseconds", time / 1000),
+        Some(19) if time < i64::MAX => ("nanoseconds", time / 1_000_000),
+        _ => return Ok(time),
+    };
+    Err(format!("this is a time in {unit}, but @ takes milliseconds; write @{millis}"))
 }
 
 /// Parses `NAME` or `NAME:PARTITIONS`.

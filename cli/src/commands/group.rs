@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use minikafka_client::{Admin, Error, GroupListing, PartitionLag, ResetTo, TopicPartition};
-use minikafka_command::{Failure, Kind, Outcome, Output, call_each, connect, print_line, printable, run};
+use minikafka_command::{
+    Failure, Kind, Outcome, Output, call_each, connect, errln, print_line, printable, run,
+};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde::Serialize;
 
@@ -267,11 +269,20 @@ async fn reset(admin: &Admin, args: &GroupReset, output: Output) -> Outcome {
         .hint("name a topic with --topic"));
     }
 
+    let is_unknown = |error: Error| error.kafka_code() == Some(ErrorCode::GroupIdNotFound);
+    let is_new = previous.is_empty() && admin.describe_group(group).await.is_err_and(is_unknown);
+
     let target = reset_target(args);
     let targets = selected.into_iter().map(|key| (key, target)).collect();
     let plan = admin.plan_offset_reset(group, &targets).await?;
     if !args.dry_run {
         admin.reset_group(group, &plan).await.map_err(failed)?;
+    }
+
+    if is_new && args.dry_run {
+        errln!("note: group {group} does not exist, and the reset would create it");
+    } else if is_new {
+        errln!("note: group {group} did not exist, and was created; `minikafka group list` shows the others");
     }
 
     let partitions: Vec<Move> = plan

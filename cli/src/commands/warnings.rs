@@ -2,13 +2,13 @@
 //!
 //! The lookups ignore errors, because the cluster has already accepted the change.
 
+use std::collections::BTreeMap;
+
 use minikafka_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicView};
 use minikafka_cluster::Shape;
 use minikafka_command::errln;
 use minikafka_explain::{quorum_risk, setting_risk};
 use minikafka_model::config::{Scope, setting_warning};
-
-use crate::args::Up;
 
 const MIN_ISR: &str = "min.insync.replicas";
 /// The maximum number of topics that are named after a change of the cluster-wide minimum ISR.
@@ -20,11 +20,11 @@ fn warn(warning: Option<String>) {
     }
 }
 
-/// Warns about the flags of `minikafka up`. No topic can have more replicas than there are brokers.
-pub(crate) fn warn_for_cluster(args: &Up, shape: Shape) {
-    let replicas = args.set.iter().rfind(|(key, _)| key == "default.replication.factor");
-    let replicas = replicas.and_then(|(_, value)| value.parse().ok()).or(Some(usize::from(shape.brokers)));
-    args.set.iter().for_each(|(key, value)| warn(setting_risk(key, value, replicas)));
+/// Warns about the settings of `minikafka up`. No topic can have more replicas than there are brokers.
+pub(crate) fn warn_for_cluster(given: &BTreeMap<String, String>, shape: Shape) {
+    let replicas = given.get("default.replication.factor").and_then(|value| value.parse().ok());
+    let replicas = replicas.or(Some(usize::from(shape.brokers)));
+    given.iter().for_each(|(key, value)| warn(setting_risk(key, value, replicas)));
     warn(quorum_risk(shape.controllers.into()));
 }
 

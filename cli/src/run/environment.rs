@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use minikafka_cluster::{Http, framework_variables};
+use minikafka_cluster::{BOOTSTRAP_VARIABLES, Http};
 use minikafka_model::config::keys;
 use minikafka_node::platform::processes_with_variable;
 use minikafka_node::{environment, load_config};
@@ -73,11 +73,9 @@ impl Environment {
         let credentials = |name: &str| security.as_ref().map(|it| it.join(name).into_os_string());
         let variables = [
             ("PATH", Some(path)),
-            ("KAFKA_BOOTSTRAP_SERVERS", Some(bootstrap.into())),
             ("KAFKA_EXTERNAL_BOOTSTRAP_SERVERS", external_bootstrap.as_ref().map(Into::into)),
             ("KAFKA_CLIENT_PROPERTIES", credentials("client.properties")),
             ("KAFKA_LIBRDKAFKA_PROPERTIES", credentials("librdkafka.properties")),
-            ("MINIKAFKA_BOOTSTRAP", Some(bootstrap.into())),
             ("MINIKAFKA_COMMAND_CONFIG", credentials("client.properties")),
             ("MINIKAFKA_UI", Some(self.ui.as_str().into())),
             ("MINIKAFKA_UI_FILE", None),
@@ -90,7 +88,7 @@ impl Environment {
                 None => command.env_remove(name),
             };
         }
-        command.envs(framework_variables().map(|name| (name, bootstrap)));
+        command.envs(BOOTSTRAP_VARIABLES.map(|name| (name, bootstrap)));
         self.marker.mark(&mut command);
         command
     }

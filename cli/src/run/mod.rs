@@ -61,9 +61,6 @@ async fn run_command(args: &Run, watchdog: &mut Watchdog, signals: &mut StopSign
         signal = signals.next_signal() => return Ok(code_of_signal(signal.as_raw())),
     };
     let Some(environment) = environment else { return Ok(OWN_FAILURE) };
-    for name in minikafka_cluster::kept_framework_variables() {
-        errln!("warning: {name} was set already and keeps its value, so the command may use another cluster");
-    }
 
     let mut clients = ClientWatch::new(environment.brokers());
     let mut child = match environment.command(&args.command).kill_on_drop(true).spawn() {

@@ -1,5 +1,6 @@
 //! The output of `up`: text, or one JSON object per line.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -57,7 +58,14 @@ impl Process {
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event<'a> {
     /// All processes are started.
-    Starting { cluster_id: &'a str, shape: Shape, data: &'a Path, processes: &'a [Process] },
+    Starting {
+        cluster_id: &'a str,
+        shape: Shape,
+        data: &'a Path,
+        /// The settings that the cluster keeps, without secrets.
+        settings: BTreeMap<&'a str, &'a str>,
+        processes: &'a [Process],
+    },
     /// A node is not ready, and says why.
     Waiting { role: &'static str, id: i32, because: &'a [String] },
     /// Every node is ready.
@@ -101,7 +109,7 @@ pub(crate) struct Ready<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_endpoint: Option<&'a str>,
     pub(crate) detached: bool,
-    /// Describes the partitions that are unavailable although all nodes are ready (see `waits.rs`).
+    /// Describes unavailable partitions (see `waits.rs`), and settings without effect.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     pub(crate) warnings: &'a [String],
 }
@@ -138,12 +146,19 @@ impl Event<'_> {
 
 fn to_text(event: &Event<'_>) -> String {
     match event {
-        Event::Starting { cluster_id, shape, data, .. } => {
+        Event::Starting { cluster_id, shape, data, settings, .. } => {
+            let settings = Vec::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}")));
+            let settings = if settings.is_empty() {
+                String::new()
+            } else {
+                format!("settings: {}\n", settings.join(" "))
+            };
             let build = if IS_UNOPTIMISED { UNOPTIMISED_LINE } else { "" };
             format!(
                 "minikafka cluster {cluster_id}: {shape}\n\
                  {build}\
                  data in {}\n\
+                 {settings}\
                  waiting for the nodes to become ready ...",
                 data.display()
             )

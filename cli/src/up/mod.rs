@@ -2,6 +2,7 @@
 
 mod detach;
 mod events;
+mod settings;
 mod supervise;
 mod topics;
 mod waits;
@@ -10,13 +11,14 @@ mod web;
 use std::time::Instant;
 
 use minikafka_cluster::{
-    Environment, ExternalHost, FAST_QUORUM_TIMERS, FAST_TIMERS, Launch, NodeSettings, Ports, Security, Shape,
+    Environment, Error, ExternalHost, FAST_QUORUM_TIMERS, FAST_TIMERS, Launch, Ports, Security, Shape,
     StopSignals, recorded_shape,
 };
 use minikafka_command::{Failure, Outcome, errln};
 
 use crate::args::Up;
 pub(crate) use detach::{detach, down};
+pub(crate) use settings::Settings;
 
 /// The number of brokers and of controllers if neither the flags nor the data directory give one.
 const DEFAULT_COUNT: u16 = 3;
@@ -46,7 +48,8 @@ pub(crate) fn run(args: &Up) -> Outcome {
     // Check the schemas now. The web UI reads them later, when a mistake could no longer fail the command.
     args.schemas.codec()?;
 
-    let (settings, node_settings) = settings(args);
+    let settings = Settings::of(args, shape)?;
+    let (for_all_nodes, node_settings) = settings.for_nodes();
     let launch = Launch {
         program: std::env::current_exe().map_err(Failure::error)?,
         shape,
@@ -58,7 +61,7 @@ pub(crate) fn run(args: &Up) -> Outcome {
         },
         data_dir: args.data_dir.clone(),
         fresh: args.fresh,
-        settings,
+        settings: [flag_settings(args), for_all_nodes].concat(),
         node_settings,
         external_host: args.advertise.clone(),
         environment: Environment::ClusterWide,
@@ -67,37 +70,47 @@ pub(crate) fn run(args: &Up) -> Outcome {
     if args.secure || args.oauth.is_some() {
         minikafka_node::keep_files_private();
     }
-    let cluster = launch.create(|warning| errln!("note: {warning}"))?;
+    let cluster = launch.create(|warning| errln!("note: {warning}")).map_err(|error| {
+        let has_earlier_settings = settings.given().len() > args.set.len();
+        if matches!(error, Error::Config(_)) && has_earlier_settings {
+            Failure::from(error).hint("the settings of earlier starts still apply; --unset KEY drops one")
+        } else {
+            error.into()
+        }
+    })?;
+    settings.save(cluster.data_dir())?;
     args.schemas.save(cluster.data_dir())?;
 
-    if let Some(host) = &args.advertise
-        && cluster.security_dir().is_none()
-    {
-        let reach = match host {
-            ExternalHost::Address(address) => address.to_string(),
-            ExternalHost::Name(_) => "this machine".to_owned(),
-        };
-        errln!("warning: whoever can reach {reach} can read and change the cluster; --secure prevents that");
+    if let Some(host) = &args.advertise {
+        describe_reach(host, cluster.security_dir().is_some());
     }
-
-    runtime.block_on(supervise::run(&cluster, args, signals, started))
+    runtime.block_on(supervise::run(&cluster, args, &settings, signals, started))
 }
 
-/// Returns the settings for all nodes, and those of `-X ID:KEY=VALUE` for single nodes.
-fn settings(args: &Up) -> (Vec<(String, String)>, NodeSettings) {
+/// Says who can connect to the listener of `--advertise`, if that may surprise the user.
+fn describe_reach(host: &ExternalHost, is_secured: bool) {
+    let reach = match host {
+        ExternalHost::Local { address, .. } if address.is_loopback() => {
+            return errln!(
+                "note: {host} is served on {address} only. If containers cannot connect, advertise the address of \
+                 their bridge"
+            );
+        }
+        ExternalHost::Address(address) | ExternalHost::Local { address, .. } => address.to_string(),
+        ExternalHost::Name(_) => "this machine".to_owned(),
+    };
+    if !is_secured {
+        errln!("warning: whoever can reach {reach} can read and change the cluster; --secure prevents that");
+    }
+}
+
+/// Returns the settings of `--fast` and `--lab`, which apply to this start only.
+fn flag_settings(args: &Up) -> Vec<(String, String)> {
     let mut settings = if args.fast { fast_settings() } else { Vec::new() };
     if args.lab {
         settings.push(("minikafka.lab.faults.enable".to_owned(), "true".to_owned()));
     }
-
-    let mut node_settings = NodeSettings::new();
-    for (key, value) in &args.set {
-        match key.split_once(':').and_then(|(id, key)| Some((id.trim().parse().ok()?, key.trim()))) {
-            Some((id, key)) => node_settings.entry(id).or_default().push((key.to_owned(), value.clone())),
-            None => settings.push((key.clone(), value.clone())),
-        }
-    }
-    (settings, node_settings)
+    settings
 }
 
 /// Returns the shape of the cluster that these flags start, which is the number of nodes of each role.

@@ -8,7 +8,7 @@ use minikafka_cluster::{Error, Exit, LaunchedCluster, Node, Role, Signal, StopSi
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process, Ready};
-use super::{detach, topics, waits, web};
+use super::{Settings, detach, topics, waits, web};
 use crate::args::Up;
 use crate::shell::quoted;
 
@@ -19,6 +19,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) async fn run(
     cluster: &LaunchedCluster,
     args: &Up,
+    settings: &Settings,
     mut signals: StopSignals,
     started: Instant,
 ) -> Outcome {
@@ -35,7 +36,7 @@ pub(super) async fn run(
             cluster.kill_all();
             Ok(())
         }
-        Err(failure) = supervisor.serve(args, url, started) => {
+        Err(failure) = supervisor.serve(args, settings, url, started) => {
             ui.stop().await;
             // The failed start is the error to report, even if this stop is interrupted.
             let _ = supervisor.stop(&supervisor.running(), &mut signals).await;
@@ -49,9 +50,9 @@ pub(super) async fn run(
 ///
 /// The upgrade is safe because all nodes of `up` run this binary. The setting is passed at start and not
 /// written to the configuration files, because an earlier release would refuse files with that key.
-fn auto_finalize(args: &Up) -> Option<(&'static str, String)> {
+fn auto_finalize(settings: &Settings) -> Option<(&'static str, String)> {
     const KEY: &str = "minikafka.auto.finalize.enable";
-    let is_given = args.set.iter().any(|(key, _)| key == KEY)
+    let is_given = settings.given().contains_key(KEY)
         || std::env::var_os("KAFKA_MINIKAFKA_AUTO_FINALIZE_ENABLE").is_some();
     (!is_given).then(|| (KEY, "true".to_owned()))
 }
@@ -72,9 +73,9 @@ struct Supervisor<'a> {
 
 impl Supervisor<'_> {
     /// Starts the nodes, announces the cluster, and then reports exits. Returns only with a failure.
-    async fn serve(&self, args: &Up, ui: &str, started: Instant) -> Outcome {
+    async fn serve(&self, args: &Up, settings: &Settings, ui: &str, started: Instant) -> Outcome {
         let Self { cluster, json, .. } = *self;
-        let auto_finalize = auto_finalize(args);
+        let auto_finalize = auto_finalize(settings);
         if let Some((key, _)) = auto_finalize
             && cluster.mark_finalized()?
         {
@@ -90,13 +91,15 @@ impl Supervisor<'_> {
         let processes: Vec<_> = cluster.nodes().iter().map(process).collect();
         let processes = &processes;
         let data = cluster.data_dir();
-        Event::Starting { cluster_id: &cluster.id().0, shape: cluster.spec().shape, data, processes }
+        let shape = cluster.spec().shape;
+        Event::Starting { cluster_id: &cluster.id().0, shape, data, settings: settings.shown(), processes }
             .print(json);
 
         self.wait_until_ready().await?;
-        topics::create(cluster, &args.topic).await?;
+        topics::create(cluster, settings, &args.topic).await?;
         let ready_ms = started.elapsed().as_millis() as u64;
-        let warnings = &waits::describe(cluster).await;
+        let mut warnings = waits::describe(cluster).await;
+        warnings.extend(topics::overridden_minimum(cluster, settings).await);
         Event::Ready(Ready {
             ready_ms,
             bootstrap: &cluster.bootstrap(),
@@ -107,7 +110,7 @@ impl Supervisor<'_> {
             security: cluster.security_dir().as_deref(),
             token_endpoint: cluster.token_endpoint().map(|it| it.url()).as_deref(),
             detached: args.detach,
-            warnings,
+            warnings: &warnings,
         })
         .print(json);
 

@@ -9,8 +9,10 @@ from collections.abc import Mapping, Sequence
 # By name, because the plugin runs commands while a test's mocks of `subprocess` are still in place.
 from subprocess import PIPE, Popen
 
-# Quarkus and Micronaut read KAFKA_BOOTSTRAP_SERVERS. `minikafka run` has the same list.
-FRAMEWORK_VARIABLES = (
+# Quarkus and Micronaut read the first. `minikafka run` has the same list.
+BOOTSTRAP_VARIABLES = (
+    "KAFKA_BOOTSTRAP_SERVERS",
+    "MINIKAFKA_BOOTSTRAP",
     "SPRING_KAFKA_BOOTSTRAP_SERVERS",
     "SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS",
     "QUARKUS_KAFKA_STREAMS_BOOTSTRAP_SERVERS",
@@ -54,12 +56,6 @@ def environment() -> dict[str, str]:
         for name, value in os.environ.items()
         if name not in names and not name.startswith("KAFKA_")
     }
-
-
-def framework_variables() -> list[str]:
-    """The variables of JVM frameworks that the user has not set. An enclosing `minikafka run` does not count."""
-    of_enclosing_run = os.environ.get("MINIKAFKA_BOOTSTRAP") if "MINIKAFKA_UI" in os.environ else None
-    return [name for name in FRAMEWORK_VARIABLES if os.environ.get(name) in (None, "", of_enclosing_run)]
 
 
 def flags(options: Mapping[str, object]) -> list[str]:

@@ -105,14 +105,12 @@ def test_the_watch_for_clients_uses_up_no_rule_and_admits_its_gaps(start):
     assert "may have been missed" in stderr
 
 
-def test_frameworks_get_the_brokers_unless_the_user_has_set_them(start):
+def test_frameworks_get_the_brokers_unless_the_command_names_others(start):
     script = "echo $KAFKA_BOOTSTRAP_SERVERS $SPRING_KAFKA_BOOTSTRAP_SERVERS $SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS"
-    # The inner run must not keep the value of the outer one.
-    nested = ["--brokers=1", "minikafka", "run", "--brokers=1", "sh", "-c", script]
-    _, stdout, stderr = finish(start(*nested, SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS="own:1"))
+    command = ["env", "SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS=own:1", "sh", "-c", script]
+    _, stdout, _ = finish(start("--brokers=1", *command, SPRING_KAFKA_BOOTSTRAP_SERVERS="shared:1"))
     bootstrap, spring, stream = stdout.split()
     assert (spring, stream) == (bootstrap, "own:1")
-    assert "SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS was set already" in stderr
 
 
 @in_namespaces()

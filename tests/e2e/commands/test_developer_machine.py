@@ -27,11 +27,13 @@ def up(tmp_path):
     minikafka("down", cwd=tmp_path, code=None)
 
 
-@pytest.mark.parametrize(("host", "secure"), [("127.0.0.7", True), ("localhost", False)])
+@pytest.mark.parametrize(
+    ("host", "secure"), [("127.0.0.7", True), ("127.0.0.8", False), ("localhost", False)]
+)
 def test_clients_of_the_advertised_host_are_never_sent_to_loopback(up, tmp_path, host, secure):
     require_own_network()
     result = up(f"--json --brokers 2 --controllers 1 --advertise {host} {'--secure' * secure}")
-    assert ("whoever can reach" in result.stderr) != secure
+    assert ("whoever can reach" in result.stderr) == (host == "127.0.0.8")
     ready = json.loads(result.stdout.splitlines()[-1])
     login = tmp_path / "minikafka-data/security/librdkafka.properties"
     config = dict(it.split("=", 1) for it in login.read_text().splitlines()[1:]) if secure else {}
@@ -93,7 +95,11 @@ def test_beside_another_cluster_commands_name_theirs_and_a_terminal_is_asked(tmp
     script = f"""
         minikafka up -d {SMALL} --data-dir other --topic declined --topic confirmed --topic scripted >/dev/null
         minikafka up -d {SMALL} --base-port 18500 >/dev/null
-        minikafka topic delete scripted </dev/null
+        for change in "topic delete scripted" "configs set scripted retention.ms=1" "produce scripted"; do
+            minikafka $change </dev/null 2>&1 || echo "exit code $?"
+        done
+        minikafka topic create checked --validate-only </dev/null
+        minikafka topic delete scripted -b 127.0.0.1:9092 </dev/null
         minikafka topic delete declined || echo refused
         minikafka topic delete confirmed
         minikafka wait healthy
@@ -105,10 +111,30 @@ def test_beside_another_cluster_commands_name_theirs_and_a_terminal_is_asked(tmp
     screen = os.read(terminal, 4096).decode()
     os.close(device)
     os.close(terminal)
+    refusal = "two clusters answer: one at 127.0.0.1:9092, and the one in ./minikafka-data at 127.0.0.1:18500"
+    assert output.count(refusal) == output.count("exit code 2") == 3, output
     assert re.search("scripted.*refused.*confirmed.*declined", output, re.DOTALL), output
     assert screen.count("Delete in the cluster at 127.0.0.1:9092? [y/N]") == 2
     assert "at 127.0.0.1:9092; for the one in ./minikafka-data, pass -b 127.0.0.1:18500" in screen
     assert "using the cluster in ./minikafka-data, not the one at 127.0.0.1:9092" in screen
+
+
+def test_the_name_of_a_container_engine_is_served_on_its_bridge_only(tmp_path):
+    script = f"""
+        listeners() {{
+            minikafka up -d {SMALL} --advertise $1 --data-dir $2 --base-port $2 >/dev/null 2>&1
+            ss -ltnH sport = $(($2 + 250)) | awk '{{ print $4 }}'
+        }}
+        listeners host.docker.internal 10000
+        ip link add docker0 type bridge; ip address add 172.17.0.1/16 dev docker0; ip link set docker0 up
+        listeners host.docker.internal 11000
+        listeners laptop.example 12000
+    """
+    local, bridge, named = in_new_network(tmp_path, script).split()
+    assert (local, bridge) == ("127.0.0.1:10250", "172.17.0.1:11250") and named in (
+        "*:12250",
+        "0.0.0.0:12250",
+    )
 
 
 def test_the_credentials_of_this_directory_apply_at_the_default_address(tmp_path):

@@ -55,8 +55,15 @@ def test_consume_commits_exactly_what_it_printed(bootstrap, run, topic):
     assert [topic, "0", "4", "4", "0", "-"] in map(str.split, run("group describe NAME").splitlines())
 
 
+def test_a_reset_says_when_it_creates_the_group(run, bootstrap, topic):
+    line = f"group reset {topic} --topic {topic} --to end"
+    notes = [minikafka(f"{line} {flag}", bootstrap=bootstrap).stderr for flag in ("--dry-run", "", "")]
+    assert "does not exist" in notes[0] and "did not exist, and was created" in notes[1] and not notes[2]
+
+
 def test_offsets_are_reset_within_the_log_and_deleted(run, tmp_path):
     assert "no committed offset" in run("group reset NAME --topic NAME --shift 1", code=1)
+    assert "write @1793612345000" in run("group reset NAME --topic NAME --to @1793612345", code=2)
     for flags, offset in [
         ("--topic NAME --to 99", 4),
         ("--shift -3", 1),

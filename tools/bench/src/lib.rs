@@ -65,7 +65,10 @@ fn warn_unoptimised() {
 
 fn dispatch(args: &Bench) -> Outcome {
     match args {
-        Bench::Produce(args) => produce::produce(args),
+        Bench::Produce(args) => {
+            args.target.connection().confirm_cluster("Write")?;
+            produce::produce(args)
+        }
         Bench::Consume(args) => consume::consume(args)
             .map_err(|failure| args.target.connection().explain(failure.about_read(args.topic(), &[]))),
         Bench::Compare(args) => compare::compare(args),

@@ -96,6 +96,11 @@ pub fn ui_address_file(directory: &Path) -> PathBuf {
     directory.join(CONFIG).join("ui-address")
 }
 
+/// The directory with the nodes' `.properties` files, which `--fresh` removes.
+pub fn config_directory(directory: &Path) -> PathBuf {
+    directory.join(CONFIG)
+}
+
 /// The file in a data directory that holds `bootstrap.servers`.
 pub fn bootstrap_file(directory: &Path) -> PathBuf {
     directory.join(CONFIG).join("bootstrap-servers")
@@ -275,7 +280,7 @@ impl DataDir {
 
 /// Replaces a file by renaming a synced temporary one. Only this user can read the file, because a
 /// configuration may contain passwords.
-pub(crate) fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
+pub fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
     let temporary = path.with_extension("tmp");
     let write = || {
         let mut file =

@@ -29,12 +29,13 @@ mod token_endpoint;
 pub use cluster::Cluster;
 pub use credentials::OAUTH_CLIENT_FILES;
 pub use data_dir::{
-    bootstrap_file, has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid, ui_address_file,
+    bootstrap_file, config_directory, has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid,
+    ui_address_file, write_atomically,
 };
 pub use environment::Environment;
 pub use error::Error;
 pub use external::{ExternalHost, InvalidHost};
-pub use frameworks::{framework_variables, kept_framework_variables};
+pub use frameworks::BOOTSTRAP_VARIABLES;
 pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};
 pub use launch::{Launch, LaunchedCluster, Ports, Security};
 pub use layout::{HOST, Node, Role, Shape};

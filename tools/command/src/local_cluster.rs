@@ -59,6 +59,13 @@ impl LocalCluster {
         Some(cluster)
     }
 
+    /// The flags that name this cluster.
+    fn flags(&self) -> String {
+        let mut flags = format!("-b {}", self.bootstrap);
+        flags.extend(self.command_config.iter().map(|file| format!(" --command-config {}", file.display())));
+        flags
+    }
+
     fn has_address(&self, address: &str) -> bool {
         self.bootstrap.split(',').any(|own| own == address)
     }
@@ -117,7 +124,15 @@ impl Connection {
     /// Returns the flags in effect. They get the local cluster's addresses and credentials if they name no
     /// cluster, and no other cluster listens at the default addresses.
     pub(crate) fn resolved(&self) -> Cow<'_, Connection> {
-        let Some(Choice::Local(cluster)) = self.choice() else { return Cow::Borrowed(self) };
+        let cluster = match self.choice() {
+            Some(Choice::Local(cluster)) => cluster,
+            Some(Choice::Other { address, local }) => {
+                note_other_cluster(address, local);
+                return Cow::Borrowed(self);
+            }
+            None => return Cow::Borrowed(self),
+        };
+
         // The local cluster's configuration file holds the admin's credentials. If the user sets
         // `security.protocol` with `-X` and the default addresses reach the cluster, the file is left out.
         // With other addresses the file is used, and `-X` overrides its keys.
@@ -128,12 +143,19 @@ impl Connection {
         Cow::Owned(cluster.apply(self))
     }
 
-    /// At a terminal, asks before `action` is done to a cluster that the user may not have meant.
+    /// Asks before `action` is done to a cluster that the user may not have meant. Fails without a terminal.
     pub fn confirm_cluster(&self, action: &str) -> Outcome {
-        let Some(Choice::Other { address }) = self.choice() else { return Ok(()) };
+        let Some(Choice::Other { address, local }) = self.choice() else { return Ok(()) };
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-            return Ok(());
+            let message = format!(
+                "nothing was changed, because two clusters answer: one at {address}, and the one in \
+                 ./{DATA_DIR} at {}",
+                local.bootstrap
+            );
+            return Err(Failure::usage(message).hint(format!("pass -b {address}, or {}", local.flags())));
         }
+
+        note_other_cluster(address, local);
         write!(io::stderr(), "{action} in the cluster at {address}? [y/N] ").map_err(Failure::error)?;
         let mut response = String::new();
         io::stdin().read_line(&mut response).map_err(Failure::error)?;
@@ -148,23 +170,27 @@ impl Connection {
 enum Choice {
     /// The cluster in the data directory.
     Local(LocalCluster),
-    /// Another cluster, which listens at a default address. It has precedence, because scripts rely on that.
-    Other { address: &'static str },
+    /// Another cluster, which listens at a default address. A command that only reads uses it.
+    Other { address: &'static str, local: LocalCluster },
 }
 
-/// Chooses between the local cluster and any other at a default address. Prints a note if the choice may
-/// surprise the user.
+/// Chooses between the local cluster and any other at a default address. Prints a note if it chooses the
+/// local one at other than the default addresses.
 fn choose(local: LocalCluster) -> Choice {
     if let Some(address) = local.other_at_default_address() {
-        let mut flags = format!("-b {}", local.bootstrap);
-        flags.extend(local.command_config.map(|file| format!(" --command-config {}", file.display())));
-        errln!("note: using the cluster at {address}; for the one in ./{DATA_DIR}, pass {flags}");
-        return Choice::Other { address };
+        return Choice::Other { address, local };
     }
     if !local.has_default_address() {
         errln!("note: using the cluster in ./{DATA_DIR}");
     }
     Choice::Local(local)
+}
+
+fn note_other_cluster(address: &str, local: &LocalCluster) {
+    static NOTE: Once = Once::new();
+    NOTE.call_once(|| {
+        errln!("note: using the cluster at {address}; for the one in ./{DATA_DIR}, pass {}", local.flags());
+    });
 }
 
 fn listens(address: &str) -> bool {

@@ -61,9 +61,6 @@ const VERSIONS: &[&str] = &[
 const FIRST_VERSION: i16 = 7;
 /// The latest production metadata version. Later ones are unstable.
 const LATEST_PRODUCTION: i16 = 33;
-/// The releases whose metadata version is listed explicitly. Any other release, such as `4.0`, maps to the
-/// last of [`VERSIONS`] with that prefix, here `4.0-IV3`.
-const RELEASES: &[(&str, i16)] = &[("3.7", 19), ("4.5", 34)];
 
 /// The features other than `metadata.version`. In each pair `(level, since)`, `level` is the feature's
 /// default from metadata version `since` on.
@@ -170,15 +167,14 @@ fn parse_feature(text: &str) -> Result<(&str, i16), Stop> {
     Ok((name.trim(), level))
 }
 
-/// Resolves a release or version name to a metadata version.
+/// Resolves a version's name, or a release such as `4.0` to its last production version, here `4.0-IV3`.
 fn metadata_version(text: &str) -> Result<i16, Stop> {
-    let number = |index: usize| FIRST_VERSION + index as i16;
-    let exact = VERSIONS.iter().position(|name| *name == text).map(number);
-    let release = || RELEASES.iter().find(|(name, _)| *name == text).map(|(_, version)| *version);
-    let last = || {
-        VERSIONS.iter().rposition(|name| name.split_once("-IV").is_some_and(|(r, _)| r == text)).map(number)
-    };
-    exact.or_else(release).or_else(last).ok_or_else(|| {
+    let versions = || (FIRST_VERSION..).zip(VERSIONS);
+    let exact = versions().find(|(_, name)| **name == text);
+    let of_release = versions()
+        .take_while(|(level, _)| *level <= LATEST_PRODUCTION)
+        .filter(|(_, name)| name.split_once("-IV").is_some_and(|(release, _)| release == text));
+    exact.or(of_release.last()).map(|(level, _)| level).ok_or_else(|| {
         let known = VERSIONS.join(", ");
         Stop::Terse(format!("Unknown metadata.version '{text}'. Supported metadata.version are: {known}"))
     })
@@ -321,10 +317,11 @@ mod tests {
 
     #[test]
     fn releases_are_known_by_name() {
-        for (name, version) in [("4.4", 33), ("4.0", 25), ("3.7", 19), ("3.3-IV3", 7), ("4.5", 34)] {
+        for (name, version) in [("4.4", 33), ("4.0", 25), ("3.7", 19), ("3.3-IV3", 7), ("4.5-IV0", 34)] {
             assert_eq!(metadata_version(name).ok(), Some(version), "{name}");
         }
         assert!(metadata_version("9.9").is_err());
+        assert!(metadata_version("4.5").is_err(), "it has no production version yet");
         let levels: Vec<i16> = release_levels(29).map(|(_, level)| level).collect();
         assert_eq!(levels, [1, 2, 1, 1, 1, 1]);
     }

@@ -26,7 +26,11 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  */
 public final class MiniKafka implements ExecutionCondition, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     /** Spring Boot reads the first, and Quarkus and Micronaut the second. */
-    private static final List<String> PROPERTIES = List.of("spring.kafka.bootstrap-servers", "kafka.bootstrap.servers");
+    private static final List<String> PROPERTIES = List.of(
+            "spring.kafka.bootstrap-servers",
+            "spring.cloud.stream.kafka.binder.brokers",
+            "kafka.bootstrap.servers",
+            "quarkus.kafka-streams.bootstrap-servers");
 
     /** Quarkus runs a copy of the test class, whose extension finds the variables in properties with this prefix. */
     private static final String SHARED = "minikafka.junit.";
