@@ -1,7 +1,7 @@
 """A minikafka cluster as real processes: starts it with `minikafka up --json`, kills, stops, pauses and restarts its nodes.
 
 Nothing here sleeps for a fixed time: every wait names the condition it waits for and fails with what was seen last."""
-import contextlib, http.client, json, os, pathlib, queue, signal, subprocess, sys, tempfile, threading, time, urllib.error, urllib.request
+import contextlib, http.client, json, os, pathlib, queue, re, signal, subprocess, sys, tempfile, threading, time, urllib.error, urllib.request
 
 import barrier
 import crashes
@@ -258,7 +258,9 @@ class Cluster:
 
     def _kafka_defaults(self):
         """Most tests expect Kafka's replication defaults. Those of the lab get what its users get."""
-        if self.binary != BINARY or "--lab" in self.flags or (self.data / "minikafka-up.json").exists():
+        brokers = re.search(r"--brokers[= ](\d+)", " ".join(map(str, self.flags)))
+        is_small = brokers and int(brokers[1]) < 3
+        if self.binary != BINARY or is_small or "--lab" in self.flags or (self.data / "minikafka-up.json").exists():
             return []
         return ["--unset=default.replication.factor", "--unset=min.insync.replicas"]
 

@@ -22,7 +22,8 @@ pub(super) const PRIVATE_LISTENER: &str = "MINIKAFKA";
 /// Whether this is a combined node whose configuration mentions no other node.
 fn is_single_node(sources: &Sources, role: Role) -> bool {
     let controllers = sources.key(VOTERS).or_else(|| sources.key(SERVERS));
-    role == Role::Node && !controllers.is_some_and(|controllers| controllers.contains(','))
+    role == Role::Node
+        && controllers.unwrap_or_default().split(',').filter(|it| !it.trim().is_empty()).count() <= 1
 }
 
 fn inter_broker_listener(sources: &Sources) -> Option<String> {
@@ -121,8 +122,9 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
     let controller_names = sources.get_or_set("controller.listener.names", "CONTROLLER");
     let controller_name = controller_names.split(',').next().unwrap_or_default().trim();
     let has_controller_listener = split_listeners(&listeners).any(|(name, ..)| sources.is_controller(name));
-    if role.is_controller() && !has_controller_listener {
-        add_controller_listener(sources, role, controller_name, id, user_set_listeners);
+    sources.derives_controller_listener = role.is_controller() && !has_controller_listener;
+    if sources.derives_controller_listener {
+        add_controller_listener(sources, controller_name, id, user_set_listeners);
     }
     if sources.is_derived("controller.listener.names") {
         map_to_plaintext(sources, controller_name);
@@ -156,13 +158,7 @@ fn derive_listeners(sources: &mut Sources, role: Role) -> String {
 }
 
 /// Adds the controller listener, on the port that the list of voters gives for this node, if it gives one.
-fn add_controller_listener(
-    sources: &mut Sources,
-    role: Role,
-    name: &str,
-    id: &str,
-    user_set_listeners: bool,
-) {
+fn add_controller_listener(sources: &mut Sources, name: &str, id: &str, user_set_listeners: bool) {
     let voters = sources.key(VOTERS).unwrap_or_default();
     let own_address = voters.split(',').find_map(|voter| voter.trim().strip_prefix(id)?.strip_prefix('@'));
     let port = own_address.and_then(|address| address.rsplit(':').next()?.parse().ok());
@@ -172,21 +168,8 @@ fn add_controller_listener(
     let is_for_zookeeper = sources.is_derived("process.roles")
         && voters.is_empty()
         && (user_set_listeners || sources.key("zookeeper.connect").is_some());
-    // A PLAINTEXT controller admits any broker, and so anyone who wants to get around the logins of a secured
-    // node. To let other brokers join, the user lists the listener.
-    let is_sole_controller = if voters.is_empty() {
-        sources.key(SERVERS).is_none_or(|it| it.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host)))
-    } else {
-        own_address.is_some()
-    };
-    let would_be_open = sources.is_secured() && sources.protocol(name) == SecurityProtocol::Plaintext;
-    let is_secured_single_node = would_be_open && is_sole_controller && is_single_node(sources, role);
-
-    let host = if is_for_zookeeper || is_secured_single_node { "localhost" } else { "" };
-    let listener = add_listener(sources, name, host, port);
-    if is_secured_single_node && own_address.is_some() {
-        sources.set(VOTERS, listener.replace(&format!("{name}://"), &format!("{id}@")));
-    }
+    let host = if is_for_zookeeper { "localhost" } else { "" };
+    add_listener(sources, name, host, port);
 }
 
 /// Gives a host to each advertised listener that has none. By default, a broker advertises what it binds.
@@ -298,6 +281,9 @@ fn restricts_access(sources: &Sources) -> bool {
 /// On a PLAINTEXT listener those connections bypass the authorizer. So if the user restricts access, a
 /// PLAINTEXT controller listener is moved to loopback, and a PLAINTEXT inter-broker listener is replaced by
 /// one on loopback.
+///
+/// Without an authorizer, a broker that joins still gets around the logins. So on any secured node a derived
+/// controller listener is moved too. The user lists it to let brokers join.
 pub(super) fn isolate_single_node(sources: &mut Sources, role: Role, id: &str) {
     let Some((controller, host, port)) = controller_listener(sources) else { return };
     if !is_single_node(sources, role) {
@@ -314,13 +300,15 @@ pub(super) fn isolate_single_node(sources: &mut Sources, role: Role, id: &str) {
 
     let listeners = sources.key(LISTENERS).unwrap_or_default();
     let inter_broker = inter_broker_listener(sources).unwrap_or_default();
-    let moves_controller = protocol == SecurityProtocol::Plaintext && !is_loopback(&host);
-    let moves_broker = sources.protocol(&inter_broker) == SecurityProtocol::Plaintext
+    let has_open_controller = protocol == SecurityProtocol::Plaintext && !is_loopback(&host);
+    let has_open_broker = sources.protocol(&inter_broker) == SecurityProtocol::Plaintext
         && split_listeners(&listeners)
             .any(|(name, host, _)| name.eq_ignore_ascii_case(&inter_broker) && !is_loopback(host));
-    if !restricts_access(sources) || !(moves_controller || moves_broker) {
-        return;
-    }
+    let is_restricted = restricts_access(sources);
+    let is_voter = sources.key(VOTERS).is_some_and(|voters| voters.trim().starts_with(&format!("{id}@")));
+    let hides_derived = sources.derives_controller_listener && sources.is_secured() && is_voter;
+    let moves_controller = has_open_controller && (is_restricted || hides_derived);
+    let moves_broker = has_open_broker && is_restricted;
 
     if moves_controller {
         let moved = listeners
@@ -330,6 +318,9 @@ pub(super) fn isolate_single_node(sources: &mut Sources, role: Role, id: &str) {
     }
     if moves_broker {
         use_private_listener(sources);
+    }
+    if !is_restricted || !(moves_controller || moves_broker) {
+        return;
     }
     sources.warnings.push(
         "no other node can join: connections between nodes stay on loopback, because on a PLAINTEXT listener they \

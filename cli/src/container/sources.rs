@@ -37,6 +37,8 @@ pub(super) struct Sources {
     /// Variables that must not reach the node.
     pub(super) consumed: BTreeSet<String>,
     pub(super) warnings: Vec<String>,
+    /// Whether the entry point has added the controller listener, which the user did not list.
+    pub(super) derives_controller_listener: bool,
 }
 
 /// Splits a list of `NAME://host:port` entries into (name, host, port). Malformed entries are skipped.
@@ -69,6 +71,7 @@ impl Sources {
             derived: Vec::new(),
             consumed: BTreeSet::new(),
             warnings: Vec::new(),
+            derives_controller_listener: false,
         }
     }
 

@@ -26,12 +26,9 @@ const DEFAULT_COUNT: u16 = 3;
 /// Returns the settings of `--fast`. A quorum timer that the environment sets is left out, because these
 /// settings would override the environment's value.
 fn fast_settings() -> Vec<(String, String)> {
-    let variables = minikafka_node::environment().filter(|(_, value)| !value.is_empty());
-    let inherited: Vec<String> =
-        variables.filter_map(|(name, _)| minikafka_node::key_of_variable(&name)).collect();
-    let is_set_by_environment = |setting: &(&str, &str)| {
-        FAST_QUORUM_TIMERS.contains(setting) && inherited.iter().any(|key| key == setting.0)
-    };
+    let inherited = settings::inherited();
+    let is_set_by_environment =
+        |setting: &(&str, &str)| FAST_QUORUM_TIMERS.contains(setting) && inherited.contains_key(setting.0);
     let settings = FAST_TIMERS.iter().filter(|setting| !is_set_by_environment(setting));
     settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
@@ -49,6 +46,9 @@ pub(crate) fn run(args: &Up) -> Outcome {
     args.schemas.codec()?;
 
     let settings = Settings::of(args, shape)?;
+    for key in settings.not_unset() {
+        errln!("note: --unset {key} changes nothing, because no earlier -X has set that key");
+    }
     let (for_all_nodes, node_settings) = settings.for_nodes();
     let launch = Launch {
         program: std::env::current_exe().map_err(Failure::error)?,

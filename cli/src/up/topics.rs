@@ -7,9 +7,7 @@ use minikafka_cluster::Cluster;
 use minikafka_command::{Failure, Outcome};
 use minikafka_request_rules::LAB_CLIENT_ID;
 
-use super::Settings;
-
-const MIN_ISR: &str = "min.insync.replicas";
+use super::settings::{MIN_ISR, Settings};
 /// The replication factor of the topics, if there are enough brokers. With this many replicas, a topic also
 /// gets `min.insync.replicas=2`, unless `-X` sets that key.
 const MAX_REPLICAS: u16 = 3;

@@ -321,6 +321,15 @@ impl Fetched {
     }
 }
 
+/// Fails if `bytes` hold only the beginning of a batch. Where the broker must return a whole one, that means a
+/// damaged length, and fetching it again at once would never end.
+pub(super) fn require_whole_batch(place: &PartitionKey, bytes: &Bytes, from: Offset) -> Result<(), Error> {
+    if bytes.is_empty() || split_batches(bytes.clone()).next().is_some() {
+        return Ok(());
+    }
+    Err(damaged(place, from, format!("its length exceeds the {} bytes of the response", bytes.len())))
+}
+
 /// Decodes all records of a response at once, for the share consumer. Returns them with the first error of
 /// each kind.
 ///

@@ -62,6 +62,8 @@ pub(super) struct PartitionData {
     /// Whether the partition had less space than `max.partition.fetch.bytes`, because the partitions before
     /// it had nearly filled the response.
     pub(super) is_leftover: bool,
+    /// Whether no partition before it has records. The broker then returns its first batch whole (KIP-74).
+    pub(super) is_first: bool,
 }
 
 /// Sends one Fetch for `targets`, in their order, over the consumer's own connection to `broker`.
@@ -146,7 +148,7 @@ impl FetchResult {
         FetchResult { error: BrokerError::from_wire(response.error_code, None), partitions, hints }
     }
 
-    /// Sets `is_leftover` for each partition that comes after more than `nearly_full` bytes of records.
+    /// Sets `is_first`, and `is_leftover` for each partition after more than `nearly_full` bytes of records.
     ///
     /// A broker fills a response in request order, and a partition that was served moves to the end of the
     /// next request. A marked partition does not count as served. Otherwise it could stay at the end of every
@@ -155,6 +157,7 @@ impl FetchResult {
         let mut bytes_before = 0;
         for target in targets {
             if let Some(data) = self.partitions.get_mut(&target.key) {
+                data.is_first = bytes_before == 0;
                 data.is_leftover = bytes_before > nearly_full;
                 bytes_before += data.records.len();
             }
@@ -179,6 +182,7 @@ impl PartitionData {
             preferred_read_replica: node(response.preferred_read_replica),
             records: response.records.into_bytes(),
             is_leftover: false,
+            is_first: false,
         }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use minikafka_model::{BrokerId, ErrorCode, Offset};
 use tokio::time::Instant;
 
-use super::decode::Fetched;
+use super::decode::{Fetched, require_whole_batch};
 use super::fetch::{FetchResult, FetchTarget, PartitionData};
 use super::handler::ResponseHandler;
 use super::position::{FetchEvent, Position, Start};
@@ -146,6 +146,12 @@ impl ResponseHandler {
         let aborted = if is_read_committed { data.aborted } else { Vec::new() };
         let fetched =
             Fetched::new(target.key.clone(), &data.records, target.offset, aborted, config.check_crcs);
+        let fetched = match fetched {
+            Ok(None) if data.is_first => {
+                require_whole_batch(&target.key, &data.records, target.offset).map(|()| None)
+            }
+            fetched => fetched,
+        };
         let was_malformed = std::mem::replace(&mut position.was_malformed, fetched.is_err());
         match fetched {
             Ok(Some((fetched, reach))) => {

@@ -147,6 +147,25 @@ fn health_names_the_worst_problem() {
 }
 
 #[test]
+fn a_partition_that_waits_for_a_directory_is_not_healthy() {
+    let wait = minikafka_explain::AwaitedDirectories {
+        brokers: vec![1],
+        is_every_replica: true,
+        absent: Vec::new(),
+    };
+    let condition = broker_condition(1, |it| {
+        it.service.awaited_directories = [("lab:0".to_owned(), wait.clone())].into();
+    });
+    let observed = cluster_with(SEPARATE, |id, roles| {
+        if let (1, Some(broker)) = (id, &mut roles.broker) {
+            broker.condition = Some(condition.clone());
+        }
+    });
+    let view = observed.view(0, &[]);
+    assert_eq!([view.partitions["lab:0"].status, view.health.status], [Severity::AwaitingDirectory; 2]);
+}
+
+#[test]
 fn a_problem_of_a_running_node_is_not_healthy() {
     let session = |id, fenced, heard_ms_ago| BrokerLiveness {
         id: BrokerId(id),

@@ -123,6 +123,8 @@ pub enum Severity {
     NoLeader,
     NoQuorum,
     LeaderSilent,
+    /// The partition takes no writes until a previous data directory returns, or the operator releases it.
+    AwaitingDirectory,
     BelowMinIsr,
     Waiting,
     UnderReplicated,

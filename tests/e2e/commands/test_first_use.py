@@ -30,11 +30,11 @@ def test_commands_find_the_cluster_of_this_directory(run):
     assert created.stderr == NOTE
     assert created.stdout.splitlines() == [
         "Created topic plain.",
-        "It has 1 partition with 1 replica; --replication-factor chooses more.",
+        "It has 1 partition with 3 replicas.",
     ]
     wide = run("topic create wide --partitions 2 --replication-factor 3")
     assert "2 partitions with 3 replicas each." in wide.stdout
-    assert "created automatically: 1 partition with 1 replica" in run("produce ordrs", "hi\n").stderr
+    assert "created automatically: 1 partition with 3 replicas" in run("produce ordrs", "hi\n").stderr
     assert run("produce ordrs", "again\n").stderr == NOTE + "1 record delivered\n"
     assert run("consume ordrs --from beginning --exit-eof").stdout == "hi\nagain\n"
     explained = run("explain wide")

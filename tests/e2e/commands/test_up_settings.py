@@ -70,7 +70,25 @@ def test_settings_stay_until_they_are_replaced_or_dropped(here):
     forced = "-X minikafka.force.registration.over=AAAAAAAAAAAAAAAAAAAAAQ"
     here.up(f"-X 1:broker.rack= --unset ssl.key.password {forced}")
     assert f"settings: 1:broker.rack= {RETENTION}=-1\n" in here.up().stdout
+    later = here.up("-X log.retention.hours=1 --unset broker.rack --unset broker.rak")
+    assert "settings: log.retention.hours=1\n" in later.stdout
+    assert later.stderr.count("changes nothing") == 1 and "--unset broker.rak" in later.stderr
     assert "settings:" not in here.up(f"{SMALL} --fresh").stdout
+
+
+def test_the_retention_of_a_start_by_0_7_0_replaces_the_remembered_one(here):
+    here.up(f"{SMALL} -X {RETENTION}=1000")
+    # That release writes the nodes' files, and leaves the settings alone.
+    node = here.data / "config/node-1.properties"
+    node.write_text(node.read_text().replace(f"{RETENTION}=1000", "log.retention.hours=-1"))
+    assert "settings: log.retention.hours=-1\n" in here.up().stdout
+
+
+def test_a_variable_overrides_a_remembered_setting_and_its_retention_stays(here):
+    here.up(f"{SMALL} -X 1:{RETENTION}=1000 -X num.partitions=2")
+    here.up(env={"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "5"})
+    assert (here.config(RETENTION), here.config("num.partitions")) == ("-1", "5")
+    assert f"settings: {RETENTION}=-1 num.partitions=2\n" in here.up().stdout
 
 
 def test_a_damaged_settings_file_stops_the_start(here):

@@ -10,6 +10,7 @@ import pytest
 from clients import read_all
 from cluster import BINARY, LAB, Cluster, eventually
 from crashes import node_process
+from runner import minikafka
 
 REPLACED = "another process has registered with this node.id"
 
@@ -64,6 +65,8 @@ def test_a_connected_producer_loses_nothing(
         with successor(c, tmp_path):
             old.go_on()
             old.gone(30)
+            if len(replicas) == 1:
+                minikafka("leader elect t --type empty", bootstrap=c.brokers[2].kafka)
             assert producer.flush(60) == 0
             assert not any(errors)
             eventually("all are stored", lambda: values <= {it for _, it in read_all(c.bootstrap, "t")}, 15)

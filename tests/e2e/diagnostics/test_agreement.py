@@ -17,7 +17,8 @@ TIMERS = {
 
 
 def lab_cluster(**timers):
-    return Cluster("--lab", "--controllers", "1", timers=TIMERS | timers)
+    """Its topics with two replicas go on with one."""
+    return Cluster("--lab", "--controllers", "1", "--unset=min.insync.replicas", timers=TIMERS | timers)
 
 
 @pytest.fixture

@@ -50,8 +50,9 @@ def test_web_pages_cannot_inject_faults(c, headers):
     for method, path in [("POST", "/v1/faults"), ("DELETE", "/v1/faults"), ("POST", "/v1/faults/panic")]:
         assert request(node.http, method, path, FAULT, headers).status == 403
     assert node.get("/v1/faults") == {"faults": []}
+    # Only a page that has rebound its name could read the response.
     for path in ("/v1/state", "/v1/faults", "/metrics"):
-        assert request(node.http, "GET", path, headers=headers).status == 200
+        assert request(node.http, "GET", path, headers=headers).status == (403 if "Host" in headers else 200)
 
 
 def test_curl_can_inject_faults(c):

@@ -126,7 +126,7 @@ def test_one_command_releases_what_was_wiped_on_purpose(c):
 
     released = run(c, RELEASE)
     assert released == " ".join(
-        f"{name}: elected" for name in [*(f"__consumer_offsets-{n}" for n in range(3)), "t-0"]
+        f"{name}: elected" for name in [*(f"__consumer_offsets-{n}" for n in range(3)), "sole-0", "t-0"]
     )
     run(c, "wait healthy --timeout 60s")
 

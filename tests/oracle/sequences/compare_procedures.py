@@ -25,6 +25,9 @@ COORDINATORS_WAIT = {"group": WAITS, "transaction": WAITS}
 TOPIC_IS_SERVED = {"old records": "kept", "write": "works"}
 # The checks whose outcome is not Kafka's, on purpose. docs/reference/differences.md gives the reasons.
 DIFFERENCES: dict[str, Outcome] = {
+    "restore-partition-before-first-start-only-broker": COORDINATORS_WAIT,
+    "restore-partition-over-new-only-broker": COORDINATORS_WAIT,
+    "restore-partition-in-place-of-new-only-broker": COORDINATORS_WAIT,
     "restore-partition-before-first-start-all-brokers": COORDINATORS_WAIT,
     "restore-partition-before-first-start-last-leader": {"group": "works"},
     "restore-partition-over-new-all-brokers": COORDINATORS_WAIT,

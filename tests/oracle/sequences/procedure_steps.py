@@ -54,7 +54,7 @@ class Operator:
         def count() -> int:
             return sum(any(it.glob("*.log")) for it in directories)
 
-        needed = max(len(directories) - 1, 1)
+        needed = len(directories) if self.cluster.is_kafka else len(directories) - 1
         eventually("the brokers have created their logs", lambda: count() >= needed, WAIT_SECONDS)
 
     def spare(self, broker: int) -> pathlib.Path:

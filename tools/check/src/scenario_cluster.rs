@@ -162,10 +162,15 @@ impl ScenarioCluster {
 
     /// The application's clients on all running brokers. Empty if that is not known.
     pub(crate) async fn clients(&self) -> Vec<ClientActivity> {
-        let Ok(node) = self.cluster.node(FOLLOWERS[0]) else { return Vec::new() };
-        let list = self.cluster.http(node).get::<ClientList>("/v1/clients").await;
-        let clients = list.into_iter().flat_map(|it| it.clients);
-        clients.filter(|it| it.identity.client_id != LAB_CLIENT_ID).map(|it| it.activity).collect()
+        self.known_clients().await.unwrap_or_default()
+    }
+
+    /// Like [`Self::clients`], but `None` if that is not known.
+    pub(crate) async fn known_clients(&self) -> Option<Vec<ClientActivity>> {
+        let node = self.cluster.node(FOLLOWERS[0]).ok()?;
+        let clients =
+            self.cluster.http(node).get::<ClientList>("/v1/clients").await.ok()?.clients.into_iter();
+        Some(clients.filter(|it| it.identity.client_id != LAB_CLIENT_ID).map(|it| it.activity).collect())
     }
 
     /// The longest of the throttle times that the application's clients last got.

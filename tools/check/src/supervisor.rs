@@ -88,7 +88,9 @@ impl<'a> Supervisor<'a> {
                 || it.produces_to.iter().any(|it| options.is_destination(it))
         };
         let is_connected = |it: &ClientActivity| it.connections > 0 && is_application(it);
-        let is_gone = async || !self.context.cluster.clients().await.iter().any(is_connected);
+        let is_gone = async || {
+            self.context.cluster.known_clients().await.is_some_and(|all| !all.iter().any(is_connected))
+        };
         if wait_within(DISCONNECT_TIMEOUT, is_gone).await {
             return Ok(());
         }
@@ -112,7 +114,7 @@ impl<'a> Supervisor<'a> {
         let supervised = &mut *self.lock().await;
         supervised.is_suspended = false;
         if let Some(mut process) = supervised.stopping.take() {
-            process.ends_within(LONG_STOP).await;
+            process.ends_after_sigterm(LONG_STOP).await;
         }
         if supervised.process.is_none() {
             self.restart(supervised).await?;

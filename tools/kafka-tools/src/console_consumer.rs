@@ -396,6 +396,7 @@ impl Printer<'_> {
             };
 
             if output.write_all(&text).is_err() || (flush_each && output.flush().is_err()) {
+                err("Unable to write to standard out, closing consumer.");
                 return Ok(Some(record));
             }
         }

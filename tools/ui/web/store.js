@@ -8,6 +8,7 @@ import { saveSetting, takeKey } from "./settings.js";
 export const STATUSES = [
   "no_leader",
   "leader_silent",
+  "awaiting_directory",
   "below_min_isr",
   "waiting",
   "under_replicated",

@@ -37,6 +37,10 @@ fn a_secured_single_node_derives_a_controller_on_loopback() {
     const VOTERS_VARIABLE: &str = "KAFKA_CONTROLLER_QUORUM_VOTERS";
     assert_eq!(controller(&[]), ["CONTROLLER://localhost:9093", "1@localhost:9093"]);
     assert_eq!(controller(&[(VOTERS_VARIABLE, "1@kafka:7")]), ["CONTROLLER://localhost:7", "1@localhost:7"]);
+    for named in [("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "kafka:9093"), (VOTERS_VARIABLE, "1@a:9093,")]
+    {
+        assert_eq!(controller(&[named]), ["CONTROLLER://localhost:9093", "1@localhost:9093"], "{named:?}");
+    }
 
     // Other nodes need the controller if there are several voters, or if the user has listed its listener.
     assert_eq!(controller(&[(VOTERS_VARIABLE, "1@a:7,2@b:7,3@c:7")]), ["CONTROLLER://:7", "as given"]);

@@ -227,6 +227,7 @@ impl Observed {
         let status = match state.leader {
             None => Severity::NoLeader,
             Some(leader) if !view.responds(leader) => Severity::LeaderSilent,
+            _ if leader.is_some_and(|node| node.awaits_directory(&key)) => Severity::AwaitingDirectory,
             _ if !state.has_min_isr() => Severity::BelowMinIsr,
             _ if !waiting_for.is_empty() => Severity::Waiting,
             _ if state.isr.len() < state.replicas.len() => Severity::UnderReplicated,

@@ -95,6 +95,12 @@ impl ObservedNode {
         self.broker()?.condition.as_ref()?.diagnostics.broker.as_ref()?.shortage.as_deref()
     }
 
+    /// Whether a partition that the node leads waits for previous data directories.
+    pub(super) fn awaits_directory(&self, key: &str) -> bool {
+        let broker = self.broker().and_then(|it| it.condition.as_ref()?.diagnostics.broker.as_ref());
+        broker.is_some_and(|it| it.service.awaited_directories.contains_key(key))
+    }
+
     /// The node's defaults for `min.insync.replicas` and `unclean.leader.election.enable`.
     pub(super) fn topic_defaults(&self) -> (Option<usize>, Option<bool>) {
         (self.broker().and_then(|it| it.default_min_isr), self.controller().and_then(|it| it.default_unclean))

@@ -103,6 +103,25 @@ impl ProcessTree {
     /// Sends SIGTERM, and SIGKILL after `grace`. Returns whether SIGTERM was enough.
     pub(crate) async fn stop(mut self, grace: Duration) -> bool {
         self.terminate();
+        self.ends_after_sigterm(grace).await
+    }
+
+    /// Waits for a tree that has got [`Self::terminate`]. A wrapper may keep the signal to itself, as a shell
+    /// with a trap does. The other processes then get it late, and `grace` again, so that their shutdown is
+    /// still tested.
+    pub(crate) async fn ends_after_sigterm(&mut self, grace: Duration) -> bool {
+        if self.ends_within(grace).await {
+            return true;
+        }
+        let is_wrapper = || {
+            let own = [self.child.id(), Some(self.watchdog.id())];
+            processes_in_groups(&self.groups).iter().any(|pid| !own.contains(&Some(*pid)))
+        };
+        if !self.owes_sigterm || !is_wrapper() {
+            return false;
+        }
+        self.owes_sigterm = false;
+        self.signal(Signal::TERM);
         self.ends_within(grace).await
     }
 
@@ -195,6 +214,20 @@ mod tests {
         tree.child.stdout.as_mut().unwrap().read_u8().await.unwrap();
         assert!(tree.stop(Duration::from_secs(30)).await);
         assert_eq!(std::fs::read_to_string(file).unwrap(), "signal\n");
+    }
+
+    #[tokio::test]
+    async fn an_application_gets_the_signal_that_its_wrapper_keeps() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("closed");
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"trap : TERM; sh -c "$0" "$1"; true"#, APPLICATION]).arg(&file);
+
+        let mut tree = ProcessTree::spawn(command, None).unwrap();
+        tree.child.stdout.as_mut().unwrap().read_u8().await.unwrap();
+        tree.terminate();
+        tree.ends_after_sigterm(Duration::from_millis(100)).await;
+        assert!(tree.ends_within(Duration::from_secs(30)).await && file.exists());
     }
 
     #[tokio::test]

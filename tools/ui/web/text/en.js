@@ -52,6 +52,8 @@ export const en = {
   "health.no_leader": "{count} {count|partition has|partitions have} no leader",
   "health.no_quorum": "No active controller: leaders and ISRs cannot change",
   "health.leader_silent": "{count} {count|partition has|partitions have} an unresponsive leader",
+  "health.awaiting_directory":
+    "{count} {count|partition waits|partitions wait} for a previous data directory",
   "health.below_min_isr": "{count} {count|partition has|partitions have} too few in-sync replicas",
   "health.waiting": "{count} {count|partition is|partitions are} waiting for a follower",
   "health.under_replicated": "{count} {count|partition has|partitions have} a replica out of sync",
@@ -117,6 +119,7 @@ export const en = {
   // Partitions and replicas
   "status.no_leader": "No leader",
   "status.leader_silent": "Leader unresponsive",
+  "status.awaiting_directory": "Data missing",
   "status.below_min_isr": "Below min ISR",
   "status.waiting": "Waiting",
   "status.under_replicated": "Under-replicated",
@@ -564,7 +567,7 @@ export const en = {
   "loss.possible": "Acknowledged records may have been lost",
   "loss.unsynced": "Unsynced records may have been lost",
   "loss.unsynced_text":
-    "Broker {to} leads {topic}-{partition} again after an unclean shutdown. Only records that it had not synced were at risk, unless its disk was damaged or replaced.",
+    "Broker {to} leads {topic}-{partition} again, and its disk shows no clean shutdown. If that disk was damaged or replaced, any records may be lost. Otherwise only unsynced ones were at risk.",
   "partitions.other_topics": "{n} more {n|topic|topics}",
   "groups.open": "Members and rebalances",
   "groups.all": "All groups",

@@ -49,6 +49,7 @@ export const zh = {
   "health.no_leader": "{count} 个分区没有 leader",
   "health.no_quorum": "没有活跃的控制器：leader 和 ISR 无法变更",
   "health.leader_silent": "{count} 个分区的 leader 无响应",
+  "health.awaiting_directory": "{count} 个分区正在等待原来的数据目录",
   "health.below_min_isr": "{count} 个分区的同步副本不足",
   "health.waiting": "{count} 个分区正在等待 follower",
   "health.under_replicated": "{count} 个分区有副本未同步",
@@ -113,6 +114,7 @@ export const zh = {
   // Partitions and replicas
   "status.no_leader": "没有 leader",
   "status.leader_silent": "Leader 无响应",
+  "status.awaiting_directory": "数据缺失",
   "status.below_min_isr": "低于最小 ISR",
   "status.waiting": "等待中",
   "status.under_replicated": "有副本未同步",
@@ -560,7 +562,7 @@ export const zh = {
   "loss.possible": "已确认的记录可能已丢失",
   "loss.unsynced": "未刷盘的记录可能已丢失",
   "loss.unsynced_text":
-    "Broker {to} 在非正常关闭后重新成为 {topic}-{partition} 的 leader。只要磁盘没有损坏或更换，就只有尚未刷盘的记录可能丢失。",
+    "Broker {to} 重新成为 {topic}-{partition} 的 leader，而其磁盘上没有正常关闭的记录。如果磁盘曾损坏或更换，任何记录都可能丢失；否则只有尚未刷盘的记录可能丢失。",
   "partitions.other_topics": "另有 {n} 个主题",
   "groups.open": "成员与再均衡",
   "groups.all": "全部消费者组",
