@@ -241,17 +241,6 @@ async fn a_batch_that_is_damaged_in_one_response_is_delivered_without_an_error()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_length_is_reported_and_not_fetched_in_a_tight_loop() {
-    const LENGTH_AT: usize = 8;
-    let broker = broker().await;
-    change_batch(&broker, 2, |batch| batch[LENGTH_AT + 1] ^= 1);
-    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, at(4)).start();
-    let first = timeout(A_WHILE, consumer.next()).await.expect("it is reported");
-    assert!(matches!(first, Some(Err(Error::Corrupt { offset: 4, .. }))), "{first:?}");
-    assert_eq!(broker.calls(ApiKey::Fetch), 2);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_damaged_last_offset_skips_no_intact_batch() {
     let broker = broker().await;
     change_batch(&broker, 2, |batch| batch[LAST_OFFSET_DELTA_AT + 3] = 3);

@@ -21,9 +21,10 @@ MARK = b"value-15"
 
 
 class DamagingRelay(Relay):
-    """Flips a bit of `MARK` in the next `damages` responses that contain it."""
+    """Flips a bit of `MARK`, or of its batch's length, in the next `damages` responses that contain it."""
 
     damages = 0
+    hits_length = False
 
     def relay(self, client):
         with socket.create_connection(self.target) as broker:
@@ -33,7 +34,12 @@ class DamagingRelay(Relay):
                 response = responses.read(int.from_bytes(size))
                 if self.damages and MARK in response:
                     self.damages -= 1
-                    response = response.replace(MARK, b"walue-15")
+                    response = bytearray(response)
+                    at = response.index(MARK)
+                    if self.hits_length:
+                        # The base offset is followed by the length.
+                        at = response.rindex((10).to_bytes(8) + bytes(2), 0, at) + 9
+                    response[at] ^= 1
                 client.sendall(size + response)
 
     def forward_requests(self, client, broker):
@@ -107,7 +113,9 @@ def test_a_batch_that_is_damaged_in_transit_is_fetched_again(relay, topic, comma
     assert relay.damages == 0
 
 
-def test_a_group_commits_nothing_beyond_lasting_damage(relay, topic):
+@pytest.mark.parametrize("hits_length", [False, True])
+def test_a_group_commits_nothing_beyond_lasting_damage(relay, topic, hits_length, monkeypatch):
+    monkeypatch.setattr(relay, "hits_length", hits_length)
     values = write_three_batches(relay, topic)
     line = f"consume {topic} --group {topic} --from beginning --exit-eof"
     relay.damages = 1000
