@@ -19,8 +19,11 @@ SANDBOX = "localhost/sandbox:1"
 def copy_libraries(program: Path, root: Path) -> None:
     listing = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
     for library in re.findall(r"\s/(\S+) \(", listing):
-        (root / library).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(f"/{library}", root / library)
+        # Without a cache, the loader finds nothing in a directory such as that of a separately installed GCC.
+        is_standard = library.startswith(("lib", "usr/lib"))
+        copy = root / library if is_standard else root / "lib" / Path(library).name
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(f"/{library}", copy)
 
 
 def archive(root: Path, names: list[str], entry_point: list[str]) -> Path:
