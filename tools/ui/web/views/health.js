@@ -141,13 +141,11 @@ function lossHeadline(state) {
     return { tone: "bad", title: t("producer.lost", producer), detail };
   }
   const recent = [...state.events.values()].filter((it) => state.time - it.time_ms < LOSS_MS);
-  // A partition that waits for its data has lost nothing yet.
-  const elections = recent.filter(
-    (it) =>
-      keyEvent(it)?.code === "unclean" &&
-      state.partitions.get(keyOf({ topic: it.topic, partition: it.partition }))?.status !==
-        "awaiting_directory",
-  );
+  /** @param {ClusterEvent} it A partition that waits for its data has lost nothing yet. */
+  const isWaiting = (it) =>
+    state.partitions.get(keyOf({ topic: it.topic, partition: it.partition }))?.status ===
+    "awaiting_directory";
+  const elections = recent.filter((it) => keyEvent(it)?.code === "unclean" && !isWaiting(it));
   const lossy = elections.findLast((it) => !restoresLastLeader(state, it));
   if (lossy) return { tone: "bad", title: t("loss.possible"), detail: eventTitle(lossy) };
   const last = elections.at(-1);
