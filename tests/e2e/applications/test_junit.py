@@ -36,10 +36,12 @@ class MavenRun:
 
         reports = copy.glob("target/surefire-reports/*.xml")
         cases = [it for path in reports for it in ElementTree.parse(path).iter("testcase")]
-        self.tests = sum(bool(case.get("name")) for case in cases)
+        # Surefire reports the failure of a whole class as a test with one of these names.
+        methods = [re.sub(r"\(.*|^(initialization|execution)Error$", "", case.get("name")) for case in cases]
+        self.tests = sum(map(bool, methods))
         self.failures = {}
-        for case in cases:
-            name = re.split(r"[.$]", case.get("classname"))[-1] + "." + case.get("name").split("(")[0]
+        for case, method in zip(cases, methods, strict=True):
+            name = re.split(r"[.$]", case.get("classname"))[-1] + "." + method
             for problem in case.findall("failure") + case.findall("error"):
                 self.failures[name.rstrip(".")] = problem.get("message")
 

@@ -146,8 +146,9 @@ def test_commands_with_many_items_end_after_one_timeout(broker, start, fault, tm
     with (tmp_path / "input").open() as file:
         producer = start("produce t --timeout 2s -X batch.size=500", file)
     eventually("writes", lambda: requests(broker, "Produce"), LIMIT)
+    before = requests(broker, "DescribeGroups")
     lister = start("group list --timeout 2s")
-    eventually("the first groups", lambda: requests(broker, "DescribeGroups"), LIMIT, every=0.01)
+    eventually("the first groups", lambda: requests(broker, "DescribeGroups") > before, LIMIT, every=0.01)
     getattr(broker, fault)()
     flags = " ".join(f"--group {it}" for it in groups)
     deleter = start(f"kafka-consumer-groups.sh --delete --timeout 1000 {flags}")

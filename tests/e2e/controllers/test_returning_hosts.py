@@ -191,6 +191,7 @@ def test_an_old_host_stays_out_during_a_long_outage_of_its_replacement():
         old.stop()
         replacement = c.add("broker", 2, c.static(1), host=3)
         replacement.ready()
+        c.run("leader elect single --type empty")
         produce_all(c.bootstrap, "single", [b"new"])
         replacement.kill()
         old.start()
