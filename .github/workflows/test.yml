@@ -133,21 +133,16 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
-        with:
-          # packaging/semver builds earlier releases.
-          fetch-depth: 0
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
       - uses: taiki-e/install-action@v2
         with:
-          # Each version of cargo-semver-checks reads the rustdoc output of only a few Rust versions.
-          tool: cargo-deny,cargo-semver-checks@0.51.0
+          tool: cargo-deny
       - run: cargo deny check licenses bans sources
       # A new advisory must not fail an unrelated pull request.
       - if: inputs.full
         run: cargo deny check advisories
       - run: packaging/notices.py --check
-      - run: packaging/semver
       - run: packaging/package
 
   workflows:

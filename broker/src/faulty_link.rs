@@ -153,7 +153,8 @@ mod tests {
     async fn a_large_frame_arrives_piece_by_piece_at_the_rate_and_after_the_delay() {
         let faults = Arc::new(Faults::new());
         let spec = r#"{"kind": "replication", "action": "delay", "delay_ms": 5000, "for_ms": 600000}"#;
-        faults.set_with_rate(serde_json::from_str(spec).expect("a fault"), 100).expect("valid");
+        let spec = serde_json::from_str(spec).expect("a fault");
+        faults.set(minikafka_node::FaultSpec { bytes_per_s: Some(100), ..spec }).expect("valid");
         let mut link = FaultyLink::new(&faults, BrokerId(2), Direction::Out);
         let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(300).collect();
         let mut frame = Frame::default();

@@ -202,7 +202,7 @@ impl BrokerSettings {
             // A configured 0 must still fetch one batch (KIP-74). A leader reads nothing for 0, so use 1.
             replica_fetch_response_max_bytes: config.get(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES).max(1),
             replica_fetch_max_bytes: config.get(keys::REPLICA_FETCH_MAX_BYTES).max(1),
-            replica_fetch_outstanding: fetches_in_flight(&config),
+            replica_fetch_outstanding: config.get(keys::MINIKAFKA_REPLICA_FETCH_MAX_IN_FLIGHT),
             replica_fetch_backoff: config.get(keys::REPLICA_FETCH_BACKOFF_MS),
             recent: BatchCacheBudget::default(),
             replica_lag_time_max: config.get(keys::REPLICA_LAG_TIME_MAX_MS),
@@ -224,12 +224,6 @@ impl BrokerSettings {
             config,
         })
     }
-}
-
-/// Reads `minikafka.replica.fetch.max.in.flight` if it is set, or else the deprecated `max.outstanding` key.
-fn fetches_in_flight(config: &Resolved) -> usize {
-    let key = keys::MINIKAFKA_REPLICA_FETCH_MAX_IN_FLIGHT;
-    config.get(if config.is_given(key.name()) { key } else { keys::MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING })
 }
 
 /// The number of network threads. The default of 1 to 8 leaves half of the cores to the fetchers and the

@@ -60,7 +60,7 @@ pub(crate) fn run(config: Resolved, shutdown: &Shutdown) -> Outcome {
     let stop_http = Shutdown::new();
     let http_thread = http.map(|address| {
         let faults = with_faults.then_some(faults);
-        HttpThread::start_with_access(&address, access, node.http_handler(order), faults, stop_http.clone())
+        HttpThread::start(&address, access, node.http_handler(order), faults, stop_http.clone())
     });
     let http_thread = match http_thread.transpose() {
         Ok(http_thread) => http_thread,

@@ -76,6 +76,8 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     let allowed_hosts = args.allow_host.clone();
     let options = Options {
         lab: args.lab,
+        edits: fixed_key.is_some(),
+        key: fixed_key.clone().unwrap_or_else(minikafka_ui::new_key),
         secure,
         client,
         launcher,
@@ -84,10 +86,7 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
         codec: args.schemas.codec()?,
     };
     let port = listener.address().port();
-    let server = match &fixed_key {
-        Some(key) => Server::start_with_edits(listener, options, key.clone()),
-        None => Server::start(listener, options),
-    };
+    let server = Server::start(listener, options);
     for (id, address) in &args.node {
         let http = node_client(address, &settings)?.with_token(token.as_deref());
         // The role is a placeholder until the node first reports its state.

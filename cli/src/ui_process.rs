@@ -133,6 +133,8 @@ pub(crate) async fn run(supervisor: u32) -> Outcome {
         settings.client.iter().try_fold(Client::builder(), |client, (key, value)| client.set(key, value));
     let options = Options {
         lab: settings.lab,
+        edits: false,
+        key: settings.key,
         // A schema file may have become invalid since `up` checked it. That must not stop the web UI and its
         // lab, so the error is kept in the codec.
         codec: settings.schemas.load().unwrap_or_else(Codec::failed),
@@ -143,7 +145,7 @@ pub(crate) async fn run(supervisor: u32) -> Outcome {
         assets: settings.assets,
     };
 
-    let server = Server::start_with_key(listener, options, settings.key);
+    let server = Server::start(listener, options);
     parent.call(Request::Serving { rule_owner: server.lab().rule_owner() }).map_err(Failure::error)?;
     let parent = Arc::new(Mutex::new(parent));
     for (node, role, port) in settings.nodes {

@@ -4,9 +4,6 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 
-use futures::TryFutureExt;
-use minikafka_security::oauth::TokenProvider;
-
 use crate::admin::Admin;
 use crate::config::{Acks, ClientConfig, ConfigError, Settings};
 use crate::connection::Connector;
@@ -15,7 +12,6 @@ use crate::custom_partitioner::CustomPartitioner;
 use crate::error::Error;
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::{ClusterView, TopicView};
-use crate::oauth::OAuthToken;
 use crate::producer::{Producer, Record};
 use crate::share::ShareConsumerBuilder;
 use crate::shared::Shared;
@@ -44,7 +40,7 @@ pub struct Client {
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct ClientBuilder {
-    settings: Settings,
+    pub(crate) settings: Settings,
     partitioner: Option<CustomPartitioner>,
     /// The first error of a setter that cannot return one. `build` returns it.
     problem: Option<ConfigError>,
@@ -93,39 +89,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the source of tokens for `sasl.mechanism=OAUTHBEARER`, such as a cloud's SDK.
-    ///
-    /// All connections share a token. The function is called again after half of its lifetime, or after a broker
-    /// has refused it, but at most once a second. If a call fails or exceeds `sasl.login.read.timeout.ms`, the
-    /// old token serves until it expires. Then connections fail with the function's error, and are retried.
-    ///
-    /// ```
-    /// # async fn sign_in() -> std::io::Result<String> { Ok(String::new()) }
-    /// use std::time::Duration;
-    ///
-    /// use minikafka_client::{Client, OAuthToken};
-    ///
-    /// let builder = Client::builder().oauth_token_provider(|| async {
-    ///     sign_in().await.map(|token| OAuthToken::new(token, Duration::from_secs(900)))
-    /// });
-    /// ```
-    pub fn oauth_token_provider<F, E>(
-        mut self,
-        provide: impl Fn() -> F + Send + Sync + 'static,
-    ) -> ClientBuilder
-    where
-        F: Future<Output = Result<OAuthToken, E>> + Send + 'static,
-        E: std::fmt::Display + 'static,
-    {
-        self.settings.set_token_provider(TokenProvider::new(move || {
-            provide().map_ok(|token| (token.value, token.lifetime)).map_err(|error| error.to_string())
-        }));
-        self
-    }
-
     /// Stops warnings about settings from being logged or printed. [`Client::warnings`] still returns them.
     pub fn quiet(mut self) -> ClientBuilder {
-        self.settings.extras.warnings.quiet = true;
+        self.settings.warnings.quiet = true;
         self
     }
 
@@ -139,7 +105,7 @@ impl ClientBuilder {
         Ok(self)
     }
 
-    /// Loads settings from a Java `.properties` file in UTF-8, UTF-16 or Latin-1.
+    /// Loads settings from a Java `.properties` file in UTF-8, or in UTF-16 with a byte order mark.
     ///
     /// # Errors
     /// The file cannot be read, or a setting is invalid. The error includes the line number.
@@ -189,10 +155,10 @@ impl ClientBuilder {
         if let Some(problem) = self.problem {
             return Err(problem);
         }
-        let connector = Connector(self.settings.load()?);
-        let extras = self.settings.extras.clone();
+        let connector = Connector::load(&mut self.settings)?;
+        let warnings = self.settings.warnings.clone();
         let config = Arc::new(self.settings.finish()?);
-        Ok(Client { shared: Arc::new(Shared::start(config, extras, self.partitioner, connector)) })
+        Ok(Client { shared: Arc::new(Shared::start(config, warnings, self.partitioner, connector)) })
     }
 
     /// Loads only the TLS and SASL settings.
@@ -200,7 +166,7 @@ impl ClientBuilder {
     /// # Errors
     /// They are incomplete, invalid or unsupported, or a store cannot be read.
     pub fn connector(&self) -> Result<Connector, ConfigError> {
-        self.settings.clone().load().map(Connector)
+        Connector::load(&mut self.settings.clone())
     }
 
     /// Sets a key, and leaves any error for [`ClientBuilder::build`] to return.
@@ -226,7 +192,7 @@ impl Client {
     /// Returns the settings that have no effect, each with the reason. [`ClientBuilder::build`] has logged them
     /// through `tracing`, or printed them to standard error if the program has no subscriber.
     pub fn warnings(&self) -> &[String] {
-        &self.shared.extras.warnings.texts
+        &self.shared.warnings.texts
     }
 
     /// Connects now, to detect an unreachable cluster early. It fails at once if all bootstrap servers refuse

@@ -10,6 +10,7 @@ use crate::config::{Address, ConfigError};
 
 /// An error code returned by a broker, with its optional message.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct BrokerError {
     /// The error code. A number that Kafka 4.4 does not define becomes `UnknownServerError`.
     pub code: ErrorCode,
@@ -20,6 +21,11 @@ pub struct BrokerError {
 }
 
 impl BrokerError {
+    /// Creates the error that a broker would return.
+    pub fn new(code: ErrorCode, message: Option<String>) -> BrokerError {
+        BrokerError { code, number: code.code(), message }
+    }
+
     /// Converts the error code and message of a response. Returns `None` for the code 0, which means success.
     pub(crate) fn from_wire(number: i16, message: Option<String>) -> Option<BrokerError> {
         if number == 0 {
@@ -47,6 +53,28 @@ impl fmt::Display for BrokerError {
 
 impl std::error::Error for BrokerError {}
 
+/// A failed attempt to connect to one address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConnectAttempt {
+    /// The address that was tried.
+    pub address: Address,
+    /// The step that failed.
+    pub cause: ConnectFailure,
+    /// The details, such as `connection refused`.
+    pub reason: String,
+}
+
+/// The step at which connecting failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConnectFailure {
+    /// Resolving the name, connecting, or a handshake that got no response.
+    Network,
+    /// No OAuth token is available for now. The broker was not contacted, and may well be running.
+    TokenUnavailable,
+}
+
 /// Why a call failed.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -58,7 +86,14 @@ pub enum Error {
     #[error("cannot connect to {}", list(attempts))]
     Unreachable {
         /// Each address that was tried, with the reason.
-        attempts: Vec<(Address, String)>,
+        attempts: Vec<ConnectAttempt>,
+    },
+    /// The metadata does not list a broker that the call needs. It may be down, or the metadata stale.
+    #[error("broker {id} is not in the metadata")]
+    #[non_exhaustive]
+    UnknownBroker {
+        /// The broker's id.
+        id: BrokerId,
     },
     /// The connection was lost. The outcome of in-flight requests is unknown.
     #[error("connection to {address} lost: {reason}")]
@@ -232,12 +267,9 @@ pub enum Error {
 
 // The following functions format parts of the messages of `Error`.
 
-fn list(attempts: &[(Address, String)]) -> String {
-    attempts
-        .iter()
-        .map(|(address, reason)| format!("{address} ({reason})"))
-        .collect::<Vec<String>>()
-        .join(", ")
+fn list(attempts: &[ConnectAttempt]) -> String {
+    let described = attempts.iter().map(|attempt| format!("{} ({})", attempt.address, attempt.reason));
+    described.collect::<Vec<String>>().join(", ")
 }
 
 fn offered(theirs: Option<Versions>, ours: Versions) -> String {
@@ -262,23 +294,16 @@ fn because(last: Option<&Error>) -> String {
     last.map_or_else(String::new, |last| format!("; the last error was: {last}"))
 }
 
-/// The subject of [`Error::unknown_broker`]. It marks that error as retriable, which `BROKER_NOT_AVAILABLE`
-/// otherwise is not.
-const CONNECTING: &str = "connecting";
-
-/// Marks the reason of a connection attempt that failed at the token endpoint. Programs construct and match
-/// [`Error::Unreachable`], so it cannot gain a field for the cause.
-pub(crate) const NO_TOKEN: &str = "cannot get an OAuth token";
-
 impl Error {
-    /// The error for a broker that the metadata does not list.
-    pub(crate) fn unknown_broker(id: BrokerId) -> Error {
-        Error::local(CONNECTING, ErrorCode::BrokerNotAvailable, format!("broker {id} is not in the metadata"))
+    /// Returns [`Error::Unreachable`] for one address.
+    pub fn unreachable(address: &Address, cause: ConnectFailure, reason: impl Into<String>) -> Error {
+        let attempt = ConnectAttempt { address: address.clone(), cause, reason: reason.into() };
+        Error::Unreachable { attempts: vec![attempt] }
     }
 
     /// An error that the client detects itself and for which Kafka has a code.
     pub(crate) fn local(subject: impl fmt::Display, code: ErrorCode, message: impl Into<String>) -> Error {
-        Error::broker(subject, BrokerError { code, number: code.code(), message: Some(message.into()) })
+        Error::broker(subject, BrokerError::new(code, Some(message.into())))
     }
 
     pub(crate) fn broker(subject: impl fmt::Display, error: BrokerError) -> Error {
@@ -289,6 +314,7 @@ impl Error {
     pub fn kafka_code(&self) -> Option<ErrorCode> {
         match self {
             Error::Broker { error, .. } => Some(error.code),
+            Error::UnknownBroker { .. } => Some(ErrorCode::BrokerNotAvailable),
             Error::Authentication { code, .. } => *code,
             Error::TimedOut { last: Some(last), .. } => last.kafka_code(),
             Error::OffsetOutOfRange { .. } => Some(ErrorCode::OffsetOutOfRange),
@@ -300,10 +326,11 @@ impl Error {
     pub fn is_retriable(&self) -> bool {
         match self {
             Error::Unreachable { .. }
+            | Error::UnknownBroker { .. }
             | Error::Disconnected { .. }
             | Error::TimedOut { .. }
             | Error::RuntimeBlocked { .. } => true,
-            Error::Broker { subject, error } => subject == CONNECTING || is_retriable(error.code),
+            Error::Broker { error, .. } => is_retriable(error.code),
             _ => false,
         }
     }
@@ -313,7 +340,9 @@ impl Error {
     /// [`Error::Authentication`] instead.
     pub fn is_token_unavailable(&self) -> bool {
         match self {
-            Error::Unreachable { attempts } => attempts.iter().any(|(_, reason)| reason.contains(NO_TOKEN)),
+            Error::Unreachable { attempts } => {
+                attempts.iter().any(|attempt| attempt.cause == ConnectFailure::TokenUnavailable)
+            }
             Error::TimedOut { last: Some(last), .. } => last.is_token_unavailable(),
             _ => false,
         }
@@ -352,8 +381,8 @@ impl Error {
     /// Whether the error suggests that the cached metadata is stale.
     pub fn refreshes_metadata(&self) -> bool {
         match self {
-            Error::Unreachable { .. } | Error::Disconnected { .. } => true,
-            Error::Broker { subject, error } => subject == CONNECTING || refreshes_metadata(error.code),
+            Error::Unreachable { .. } | Error::UnknownBroker { .. } | Error::Disconnected { .. } => true,
+            Error::Broker { error, .. } => refreshes_metadata(error.code),
             _ => false,
         }
     }
@@ -442,7 +471,7 @@ mod tests {
             let error = Error::broker("x", BrokerError::from_wire(number, None).expect("an error"));
             assert_eq!(error.is_retriable(), expected, "{error}");
         }
-        assert!(Error::unknown_broker(BrokerId(1)).is_retriable());
+        assert!(Error::UnknownBroker { id: BrokerId(1) }.is_retriable());
         assert!(!is_retriable(ErrorCode::OutOfOrderSequenceNumber), "the producer decides that one itself");
     }
 }

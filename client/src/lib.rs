@@ -31,6 +31,11 @@
 //! # }
 //! ```
 //!
+//! # Features
+//!
+//! All are on by default. `gzip`, `snappy`, `lz4` and `zstd` are the codecs, and `security` is TLS, SASL, key stores
+//! and OAuth. A setting that needs a missing feature fails in [`ClientBuilder::build`], and names it.
+//!
 //! # One write, step by step
 //!
 //! To read the source, start at [`Producer::send`] in `producer/mod.rs`.
@@ -89,6 +94,7 @@ mod group;
 mod log_position;
 mod metadata;
 mod metrics;
+#[cfg(feature = "security")]
 mod oauth;
 mod producer;
 mod record;
@@ -103,44 +109,43 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-#[cfg(test)]
-use simulation::watch;
-#[cfg(not(test))]
-use tokio::sync::watch;
-
 pub use admin::{
     ActiveProducer, Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource,
-    ConfigSource, ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange,
-    FeatureUpdate, FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica,
-    MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, QuotaEntity,
-    QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, ShareGroupOffset, TopicDescription,
+    ConfigSource, ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FactorChange,
+    FeatureChange, FeatureUpdate, FoundOffset, GroupDescription, GroupLag, GroupListing, GroupMember, LogDir,
+    LogDirReplica, MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica,
+    QuotaEntity, QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, ShareGroupOffset, TopicDescription,
     TransactionDescription, TransactionFilter, TransactionListing, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
 pub use config::{
     Acks, Address, ClientConfig, Compression, ConfigError, ConfigKey, GroupProtocol, IsolationLevel, KEYS,
-    OffsetReset, canonical_key,
+    OffsetReset, Partitioner, canonical_key,
 };
 pub use connection::{Connector, OfferedVersions};
 pub use consumer::{Consumer, ConsumerBuilder, ConsumerRecord, GroupMetadata, Positions, Start};
 pub use coordinator::{CommittedOffset, TopicPartition};
-pub use error::{BrokerError, Error};
+pub use error::{BrokerError, ConnectAttempt, ConnectFailure, Error};
 pub use group::{
     Group, GroupConsumer, GroupConsumerBuilder, OffsetStore, PartitionStream, PartitionStreams, Rebalance,
     RebalanceKind,
 };
 pub use metadata::{Broker, ClusterView, PartitionView, TopicView};
 pub use metrics::{Metrics, PartitionMetrics};
-pub use minikafka_model::acl;
 pub use minikafka_model::batch::{Header, TimestampType};
 pub use minikafka_model::scram::ScramMechanism;
 pub use minikafka_model::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, WallMs,
+    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, WallMs, acl,
 };
+#[cfg(feature = "security")]
 pub use oauth::OAuthToken;
 pub use producer::{
     Attempt, AttemptOutcome, CloseReport, Delivery, EnqueueError, GaveUp, PartitionState, Persisted,
     ProduceError, Producer, Record, SendError, SendFailure, Stored, murmur2, partition_of_key,
 };
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerBuilder, ShareRecord};
-pub use transaction::{AbortCause, TransactionError, TransactionalProducer};
+#[cfg(test)]
+use simulation::watch;
+#[cfg(not(test))]
+use tokio::sync::watch;
+pub use transaction::{AbortCause, SentRecord, TransactionError, TransactionalProducer};

@@ -8,7 +8,7 @@ use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::config::{ClientConfig, Extras};
+use crate::config::{ClientConfig, Warnings};
 use crate::connection::{Connection, Connector, Lane, Pool};
 use crate::custom_partitioner::CustomPartitioner;
 use crate::error::{BrokerError, Error};
@@ -17,7 +17,7 @@ use crate::metadata::{Broker, ClusterView, Interest, MetadataCache, PartitionVie
 /// The state shared by all handles of a client.
 pub(crate) struct Shared {
     pub(crate) config: Arc<ClientConfig>,
-    pub(crate) extras: Extras,
+    pub(crate) warnings: Warnings,
     pub(crate) custom_partitioner: Option<CustomPartitioner>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
@@ -30,18 +30,18 @@ impl Shared {
     /// Spawns the metadata task, which stops when the returned value is dropped.
     pub(crate) fn start(
         config: Arc<ClientConfig>,
-        extras: Extras,
+        warnings: Warnings,
         custom_partitioner: Option<CustomPartitioner>,
         connector: Connector,
     ) -> Shared {
         let pool = Arc::new(Pool::new(config.clone(), connector));
-        let metadata_cache = MetadataCache::new(config.clone(), extras.metadata_max_idle(), pool.clone());
+        let metadata_cache = MetadataCache::new(config.clone(), pool.clone());
         let stop = CancellationToken::new();
         tokio::spawn(metadata_cache.clone().run(stop.clone()));
         let guard = stop.drop_guard();
         Shared {
             config,
-            extras,
+            warnings,
             custom_partitioner,
             pool,
             metadata_cache,
@@ -53,7 +53,7 @@ impl Shared {
     /// Connects to a broker at its cached address.
     pub(crate) async fn broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
         let view = self.metadata_cache.view();
-        let broker = view.brokers.get(&id).ok_or_else(|| Error::unknown_broker(id))?;
+        let broker = view.brokers.get(&id).ok_or(Error::UnknownBroker { id })?;
         self.pool.broker(id, &broker.address, lane).await
     }
 
@@ -65,7 +65,7 @@ impl Shared {
                 || format!("finding broker {id}"),
                 Instant::now(),
                 BROKER_LOOKUP_TIMEOUT,
-                |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(Error::unknown_broker(id))),
+                |view| view.brokers.get(&id).cloned().ok_or(Some(Error::UnknownBroker { id })),
             )
             .await?;
         self.pool.broker(id, &broker.address, lane).await

@@ -592,7 +592,7 @@ fn start_http(
     let faults = settings.faults.then(|| Arc::clone(&shared.faults));
     let access = handler.diagnostics.security.http.clone();
     let handler = Arc::clone(handler) as Arc<dyn HttpHandler>;
-    Ok(Some(HttpThread::start_with_access(address, access, handler, faults, stop.clone())?))
+    Ok(Some(HttpThread::start(address, access, handler, faults, stop.clone())?))
 }
 
 /// Writes the bound addresses to `minikafka.ready.file`, if that is set.

@@ -11,7 +11,6 @@ mod convert_founding;
 mod convert_history;
 mod convert_replica;
 mod convert_time;
-mod deprecated;
 mod diagnostics;
 mod dial;
 mod identity;
@@ -65,5 +64,3 @@ pub const LAST_TERM_HEADER: &str = "last-term";
 pub const LAST_CHECKSUM_HEADER: &str = "last-checksum";
 /// A header of `Administer`: a random `u64` that is the same in every attempt of one request.
 pub const REQUEST_ID_HEADER: &str = "request-id";
-
-pub use deprecated::*;

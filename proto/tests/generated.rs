@@ -10,12 +10,7 @@ fn the_generated_code_is_current() -> Result<(), Box<dyn std::error::Error>> {
     let files = ["raft.proto", "cluster.proto", "replica.proto", "witness.proto"];
     let out = tempfile::tempdir()?;
     let descriptors = protox::compile(files, ["proto"])?;
-    // A released message keeps its traits, which prost omits once it has a list of messages.
-    tonic_prost_build::configure()
-        .type_attribute("HeartbeatRequest", "#[derive(Eq, Hash)]")
-        .bytes(".")
-        .out_dir(out.path())
-        .compile_fds(descriptors)?;
+    tonic_prost_build::configure().bytes(".").out_dir(out.path()).compile_fds(descriptors)?;
     assert_eq!(fs::read_dir(&out)?.count(), files.len());
     for entry in fs::read_dir(&out)? {
         let entry = entry?;

@@ -284,7 +284,7 @@ impl TestCluster {
     }
 
     /// Removes all rules added with [`TestCluster::when`].
-    pub fn forget_script(&self) {
+    pub fn clear_rules(&self) {
         self.rules.clear();
     }
 

@@ -13,7 +13,7 @@
 //!
 //! let producer = cluster.client().build()?.producer();
 //! producer.send(Record::to("orders").value("hello")).await?.await?;
-//! println!("refused so far: {}", refused.happened());
+//! println!("refused so far: {}", refused.hits());
 //! # Ok(())
 //! # }
 //! ```
@@ -33,5 +33,5 @@ mod script;
 pub use cluster::{ClusterBuilder, NodePanic, StartError, TestCluster};
 pub use minikafka_model::ErrorCode;
 pub use minikafka_node::{Action, Direction, FaultKind, FaultSpec, Faults};
-pub use minikafka_wire::{KafkaApi, ReleasedApiKey as ApiKey};
-pub use script::{Planned, Then, When};
+pub use minikafka_wire::ApiKey;
+pub use script::{RuleHandle, Then, When};

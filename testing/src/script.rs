@@ -9,6 +9,7 @@ use minikafka_wire::ApiKey;
 
 /// The fault to apply to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Then {
     /// Returns this error for every item of the request, without executing it.
     Refuse(ErrorCode),
@@ -17,7 +18,7 @@ pub enum Then {
     /// Lets the broker handle the request, then closes the connection without a response.
     LoseAnswer,
     /// Delays the response, and therefore later responses on the same connection.
-    AnswerLate(Duration),
+    Delay(Duration),
 }
 
 /// Selects the requests that a rule applies to.
@@ -53,33 +54,33 @@ impl<'a> When<'a> {
     ///
     /// # Panics
     /// If [`Then::Refuse`] is used with an API for which no error response can be built.
-    pub fn then(self, then: Then) -> Planned {
+    pub fn then(self, then: Then) -> RuleHandle {
         let When { rules, api, broker, call } = self;
         let rule = match then {
             Then::Refuse(error) => {
-                assert!(can_fail(api), "{api} cannot be refused by script, only lost or answered late");
+                assert!(can_fail(api), "{api} cannot be refused by a rule, only lost or delayed");
                 Rule::error(api, error)
             }
             Then::LoseRequest => Rule::new(api, RuleAction::Disconnect),
             Then::LoseAnswer => Rule::new(api, RuleAction::LoseResponse),
-            Then::AnswerLate(delay) => {
+            Then::Delay(delay) => {
                 let delay_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
                 Rule { delay_ms, ..Rule::new(api, RuleAction::Delay) }
             }
         };
-        Planned { hits: rules.add(Rule { broker, ..rule }, call) }
+        RuleHandle { hits: rules.add(Rule { broker, ..rule }, call) }
     }
 }
 
 /// A handle to an installed rule.
 #[derive(Debug, Clone)]
-pub struct Planned {
+pub struct RuleHandle {
     hits: RuleHits,
 }
 
-impl Planned {
+impl RuleHandle {
     /// Returns how many requests the rule has been applied to.
-    pub fn happened(&self) -> u64 {
+    pub fn hits(&self) -> u64 {
         self.hits.get()
     }
 }

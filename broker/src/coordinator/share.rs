@@ -423,7 +423,7 @@ impl SharePartitionManager {
 /// Looks up an offset as a `read_uncommitted` consumer does at the leader, in any leader epoch.
 fn list_offset(replica: &Replica, spec: OffsetSpec) -> ListOffsetsResult {
     let follower_may_serve = false;
-    replica.list_offsets_with(None, spec, follower_may_serve, Isolation::ReadUncommitted)
+    replica.list_offsets(None, spec, follower_may_serve, Isolation::ReadUncommitted)
 }
 
 fn encode_state(state: &SharePartitionState) -> bytes::Bytes {

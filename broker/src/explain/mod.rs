@@ -507,7 +507,7 @@ impl Explainer {
         self.settings.fault_table.list().into_iter().map(|fault| {
             let delays = matches!(fault.spec.action, Action::Delay | Action::Slow) && fault.spec.delay_ms > 0;
             let delay = delays.then(|| format!("a delay of {}", Elapsed(fault.spec.delay_ms)));
-            let rate = fault.bytes_per_s.map(|bytes| format!("a limit of {bytes} B/s"));
+            let rate = fault.spec.bytes_per_s.map(|bytes| format!("a limit of {bytes} B/s"));
             let effects = Vec::from_iter(delay.into_iter().chain(rate)).join(" and ");
             let effects = if effects.is_empty() { effects } else { format!(" with {effects}") };
 

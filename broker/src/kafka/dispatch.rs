@@ -12,7 +12,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use minikafka_group::Caller;
 use minikafka_metadata::quota::QuotaType;
-use minikafka_model::{ErrorCode, config::keys};
+use minikafka_model::ErrorCode;
+use minikafka_model::config::keys;
 use minikafka_proto::cluster::QuotaClient;
 use minikafka_security::tls::ListenerTls;
 use minikafka_wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
@@ -203,7 +204,7 @@ impl KafkaApis {
     ///   which is treated as with `later`.
     /// - `reply`: a reply that it has encoded itself.
     ///
-    /// The match has no wildcard, so an API without a handler does not compile.
+    /// Clippy refuses a wildcard that matches an API, so an API without a handler fails the lints.
     #[deny(clippy::wildcard_enum_match_arm)]
     fn route(
         &self,
@@ -521,6 +522,7 @@ impl KafkaApis {
             ApiKey::AlterUserScramCredentials => {
                 call.read_limited()?.later(|request| scram_credentials::alter(request, forwarder.clone()))
             }
+            _ => Err(CloseReason::NotServed(format!("{key} has no handler"))),
         };
         reply.map(HandlerOutput::Reply)
     }

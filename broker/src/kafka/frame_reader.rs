@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use minikafka_security::tls::is_tls_record;
+use minikafka_security::is_tls_record;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The size of the length prefix.
@@ -169,8 +169,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tokio::io::AsyncWriteExt;
+
+    use super::*;
 
     const MAX_BYTES: usize = 1 << 20;
 

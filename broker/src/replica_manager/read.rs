@@ -130,9 +130,9 @@ impl ReplicaManager {
         let run = |plan: ReadPlan| {
             let has_other_consumers = hosted.watchers.load(Ordering::Relaxed) > 1;
             if has_other_consumers {
-                self.shared_reads.with_cache(|cache| plan.run_with(request.isolation, Some(cache)))
+                self.shared_reads.with_cache(|cache| plan.run(request.isolation, Some(cache)))
             } else {
-                plan.run_with(request.isolation, None)
+                plan.run(request.isolation, None)
             }
         };
 
@@ -244,7 +244,7 @@ fn lock_for_read<'a>(hosted: &'a Partition, request: &ReadRequest) -> Option<Rep
 
 /// Asks the replica to validate the fetch and plan the read, and then releases the replica's lock.
 fn plan_read(locked: ReplicaGuard<'_>, request: &ReadRequest) -> PlannedRead {
-    let result = locked.replica.consumer_fetch_with(&request.params, request.isolation);
+    let result = locked.replica.consumer_fetch(&request.params, request.isolation);
     let last_stable = locked.replica.last_stable_offset().unwrap_or(Offset::ZERO);
     let has_lost_tail = locked.replica.has_lost_tail();
     drop(locked);

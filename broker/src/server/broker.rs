@@ -401,7 +401,7 @@ fn start_http(
     let Some(address) = &settings.http else { return Ok(None) };
     // The routes that inject faults are served only if the settings enable them.
     let faults = settings.faults.then(|| Arc::clone(&settings.fault_table));
-    Ok(Some(HttpThread::start_with_access(address, access, handler, faults, stop.clone())?))
+    Ok(Some(HttpThread::start(address, access, handler, faults, stop.clone())?))
 }
 
 /// Writes the process id and the bound addresses to the ready file, if one is configured.

@@ -34,21 +34,10 @@ pub(super) fn registration(
         listeners: advertised(settings, bound),
         rack: settings.rack.clone(),
         directory: identity.directory,
-        statically_cordoned: is_statically_cordoned(settings),
+        statically_cordoned: !settings.config.get(keys::CORDONED_LOG_DIRS).is_empty(),
         // The broker epoch in the clean-shutdown marker, if the previous process left one.
         previous_epoch: identity.previous_epoch,
     }
-}
-
-/// Whether the static configuration sets `cordoned.log.dirs`. An invalid value is ignored with a warning,
-/// because earlier releases accepted such a value. A cordoned broker gets no new replicas (KIP-1066).
-fn is_statically_cordoned(settings: &BrokerSettings) -> bool {
-    let dirs = settings.config.get(keys::CORDONED_LOG_DIRS);
-    if let Err(why) = settings.config.check_cordoned_dirs(&dirs) {
-        tracing::warn!("{why}; the setting is ignored");
-        return false;
-    }
-    !dirs.is_empty()
 }
 
 /// When a broker last ran on this log directory, judged by the newer of two checkpoint files. Only a

@@ -91,6 +91,7 @@ async fn a_response_does_not_wait_for_the_slow_appends_of_later_requests() {
         direction: Direction::Both,
         action: Action::Slow,
         delay_ms: 500,
+        bytes_per_s: None,
         for_ms: 60_000,
     };
     cluster.broker(1).faults().set(slow).expect("a valid fault");

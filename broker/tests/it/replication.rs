@@ -65,7 +65,15 @@ async fn fetch(client: &mut Client, topic: TopicId, offset: i64, max_wait_ms: i3
 }
 
 fn fault(kind: FaultKind, action: Action) -> FaultSpec {
-    FaultSpec { kind, peer: "*".to_owned(), direction: Direction::Both, action, delay_ms: 0, for_ms: 600_000 }
+    FaultSpec {
+        kind,
+        peer: "*".to_owned(),
+        direction: Direction::Both,
+        action,
+        delay_ms: 0,
+        bytes_per_s: None,
+        for_ms: 600_000,
+    }
 }
 
 pub(crate) fn first(topic: TopicId) -> TopicPartition {

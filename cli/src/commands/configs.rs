@@ -58,7 +58,7 @@ fn source(source: ConfigSource) -> &'static str {
         ConfigSource::StaticBroker => "the broker's file",
         ConfigSource::Default => "built in",
         ConfigSource::BrokerLogger => "the log level in force",
-        ConfigSource::Other(_) => "something newer",
+        _ => "something newer",
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) async fn describe(args: &TopicDescribe) -> Outcome {
     // printed.
     let mut failure = None;
     let mut described = Vec::new();
-    for TopicDescription { view: topic, eligible } in topics {
+    for TopicDescription { view: topic, eligible, .. } in topics {
         match topic.error {
             // A topic without leaders can still be described.
             Some(ErrorCode::LeaderNotAvailable) | None => {
@@ -217,35 +217,32 @@ mod tests {
     use crate::args::{Arguments, Command, Topic};
 
     fn described() -> TopicWithConfigs {
-        let partition = |index: i32, leader: Option<i32>, isr: &[i32]| PartitionView {
-            index: PartitionIndex(index),
-            leader: leader.map(BrokerId),
-            leader_epoch: Some(LeaderEpoch(4)),
-            replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
-            isr: isr.iter().copied().map(BrokerId).collect(),
-            offline: Vec::new(),
+        let partition = |index: i32, leader: Option<i32>, isr: &[i32]| {
+            let mut view = PartitionView::default();
+            view.index = PartitionIndex(index);
+            view.leader = leader.map(BrokerId);
+            view.leader_epoch = Some(LeaderEpoch(4));
+            view.replicas = vec![BrokerId(1), BrokerId(2), BrokerId(3)];
+            view.isr = isr.iter().copied().map(BrokerId).collect();
+            view
         };
         let partitions = [partition(0, Some(1), &[1, 2, 3]), partition(1, None, &[])];
-        let entry = |name: &str, value: &str, source| ConfigEntry {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-            source,
-            read_only: false,
-            sensitive: false,
-            synonyms: Vec::new(),
+        let entry = |name: &str, value: &str, source| {
+            let mut entry = ConfigEntry::default();
+            entry.name = name.to_owned();
+            entry.value = Some(value.to_owned());
+            entry.source = source;
+            entry
         };
+        let mut topic = TopicView::default();
+        topic.name = "orders".to_owned();
+        topic.id = Some(TopicId(Uuid(1)));
+        topic.partitions = partitions.into_iter().map(|p| (p.index, p)).collect();
+        let mut eligible = EligibleLeaders::default();
+        eligible.elr = vec![BrokerId(3)];
         TopicWithConfigs {
-            topic: TopicView {
-                name: "orders".to_owned(),
-                id: Some(TopicId(Uuid(1))),
-                error: None,
-                is_internal: false,
-                partitions: partitions.into_iter().map(|p| (p.index, p)).collect(),
-            },
-            eligible: Some(
-                [(PartitionIndex(1), EligibleLeaders { elr: vec![BrokerId(3)], last_known: Vec::new() })]
-                    .into(),
-            ),
+            topic,
+            eligible: Some([(PartitionIndex(1), eligible)].into()),
             configs: vec![
                 entry("min.insync.replicas", "2", ConfigSource::Topic),
                 entry("segment.bytes", "1048576", ConfigSource::StaticBroker),

@@ -151,7 +151,7 @@ fn summary_table(groups: &[Summary]) -> String {
 /// Describes a group with its lag. If a timeout has left some lag unknown, that error is returned too.
 async fn description(admin: &Admin, id: &str) -> Result<(Description, Option<Error>), Error> {
     let group = admin.describe_group(id).await?;
-    let (lags, timeout) = admin.group_lag_and_timeout(&group).await?;
+    let minikafka_client::GroupLag { partitions: lags, timeout, .. } = admin.group_lag(&group).await?;
     let lag = total_lag(&lags);
 
     let partitions = lags.into_iter().map(|partition| Progress {

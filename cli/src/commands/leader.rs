@@ -62,7 +62,7 @@ async fn run_elections(
             // This type never involves the controller. A selected partition needs no election unless a broker
             // reports otherwise.
             let code = ErrorCode::ElectionNotNeeded;
-            let not_needed = BrokerError { code, number: code.code(), message: None };
+            let not_needed = BrokerError::new(code, None);
             let results = wanted.into_iter().flatten().map(|partition| (partition, Err(not_needed.clone())));
             (results.collect(), release_empty(args, &client, &brokers).await?)
         }

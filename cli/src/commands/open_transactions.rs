@@ -44,7 +44,7 @@ impl OpenTransactions {
 async fn held_back(admin: Admin, wanted: Vec<(String, i32, OffsetSpec)>) -> HeldBack {
     let (admin, wanted) = (&admin, &wanted);
     let ends = |isolation| async move {
-        let found = admin.list_offsets_with_isolation(wanted, isolation).await.into_iter();
+        let found = admin.with_isolation(isolation).list_offsets(wanted).await.into_iter();
         BTreeMap::from_iter(found.filter_map(|((_, partition), end)| Some((partition, end.ok()?.offset?))))
     };
 

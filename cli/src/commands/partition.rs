@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use minikafka_client::{Admin, Reassignment};
+use minikafka_client::{Admin, FactorChange, Reassignment};
 use minikafka_command::reassignment::{
     Assignment, Partition, Plan, PlanEntry, clear_throttles, current_assignment, join, live_brokers, name,
     set_throttles, topics,
@@ -91,7 +91,7 @@ async fn start_or_cancel(admin: &Admin, targets: &Assignment, cancel: bool) -> O
     // In AlterPartitionReassignments, a partition without target replicas has its reassignment cancelled.
     let moves = targets.iter().map(|(key, ids)| (key.clone(), if cancel { None } else { Some(ids.clone()) }));
     let mut changed = 0;
-    for (key, result) in admin.alter_reassignments(&moves.collect::<Vec<_>>()).await? {
+    for (key, result) in admin.alter_reassignments(&moves.collect::<Vec<_>>(), FactorChange::Allow).await? {
         match result {
             Ok(()) => changed += 1,
             Err(error) if error.code == ErrorCode::NoReassignmentInProgress => {}
@@ -205,7 +205,7 @@ pub(crate) async fn progress(
         }
     }
 
-    let moves = ongoing.into_iter().map(|(key, Reassignment { mut replicas, adding, removing })| {
+    let moves = ongoing.into_iter().map(|(key, Reassignment { mut replicas, adding, removing, .. })| {
         let size = |id: &BrokerId| sizes.get(id)?.get(&key).copied();
         let total_bytes = replicas.iter().filter_map(size).max().unwrap_or(0) * adding.len() as i64;
         let copied_bytes = adding.iter().filter_map(size).sum();

@@ -74,7 +74,7 @@ pub(super) async fn release_unclean(args: &LeaderElect, client: &Client, brokers
 
 fn leader_error(reason: &str) -> BrokerError {
     let code = ErrorCode::EligibleLeadersNotAvailable;
-    BrokerError { code, number: code.code(), message: Some(reason.to_owned()) }
+    BrokerError::new(code, Some(reason.to_owned()))
 }
 
 async fn leaderless_partitions(

@@ -151,13 +151,12 @@ mod tests {
 
     #[test]
     fn a_change_lists_removed_and_added_replicas() {
-        let view = |leader: Option<i32>, isr: &[i32]| PartitionView {
-            index: PartitionIndex::ZERO,
-            leader: leader.map(BrokerId),
-            leader_epoch: None,
-            replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
-            isr: isr.iter().copied().map(BrokerId).collect(),
-            offline: Vec::new(),
+        let view = |leader: Option<i32>, isr: &[i32]| {
+            let mut view = PartitionView::default();
+            view.leader = leader.map(BrokerId);
+            view.replicas = vec![BrokerId(1), BrokerId(2), BrokerId(3)];
+            view.isr = isr.iter().copied().map(BrokerId).collect();
+            view
         };
         let before = view(Some(3), &[3, 1, 2]);
         assert_eq!(change(Some(&before), &view(Some(1), &[1, 2])), "leader was 3; out of sync: 3");

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_client::{Admin, ConfigResource};
+use minikafka_client::{Admin, ConfigResource, FactorChange};
 use minikafka_command::reassignment::{Assignment, current_assignment, name, topics};
 use minikafka_command::{Failure, Outcome, call_each, errln};
 use minikafka_model::ErrorCode;
@@ -146,10 +146,10 @@ impl<'a> Mover<'a> {
         // stays the same. Otherwise a plan from stale metadata could change it.
         let mut results = Vec::new();
         for moves in others.chunks(PARTITIONS_PER_REQUEST) {
-            results.extend(self.admin.alter_reassignments_keeping_factor(moves).await?);
+            results.extend(self.admin.alter_reassignments(moves, FactorChange::Refuse).await?);
         }
         for moves in growing.chunks(PARTITIONS_PER_REQUEST) {
-            results.extend(self.admin.alter_reassignments(moves).await?);
+            results.extend(self.admin.alter_reassignments(moves, FactorChange::Allow).await?);
         }
         if results.iter().any(|(_, result)| result.is_ok()) {
             self.has_moved.set(true);

@@ -16,6 +16,7 @@ use crate::metadata::{Broker, ClusterView, broker_from_wire, node};
 
 /// One broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterNode {
     /// The broker's id, address and rack.
     pub broker: Broker,
@@ -25,6 +26,7 @@ pub struct ClusterNode {
 
 /// The metadata of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterDescription {
     /// The cluster id.
     pub cluster_id: Option<String>,

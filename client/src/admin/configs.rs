@@ -1,7 +1,7 @@
 //! Describes and alters topic, broker and group configs.
 
+use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::describe_configs::{self, DescribeConfigsRequest, DescribeConfigsResponse};
@@ -12,10 +12,10 @@ use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Connection, Lane};
 use crate::deadline::one_call;
 use crate::error::{BrokerError, Error};
-use crate::shared::Shared;
 
 /// A resource that has configs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum ConfigResource {
     /// A topic.
     Topic(String),
@@ -25,6 +25,8 @@ pub enum ConfigResource {
     ClusterDefault,
     /// The log levels of a broker. Requests go directly to it.
     BrokerLogger(BrokerId),
+    /// A group, which need not exist.
+    Group(String),
 }
 
 // The protocol's resource types.
@@ -37,66 +39,42 @@ const GROUP: i8 = 32;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The resource that a config request names, and where the request must go.
-struct Target {
-    resource_type: i8,
-    name: String,
-    /// The broker that must get the request, or `None` if any broker will do.
-    owner: Option<BrokerId>,
-    /// How errors name the resource.
-    subject: String,
-}
-
-impl Target {
-    fn of(resource: &ConfigResource) -> Target {
-        let (resource_type, name, owner) = match resource {
-            ConfigResource::Topic(name) => (TOPIC, name.clone(), None),
-            ConfigResource::Broker(id) => (BROKER, id.to_string(), Some(*id)),
-            ConfigResource::ClusterDefault => (BROKER, String::new(), None),
-            ConfigResource::BrokerLogger(id) => (BROKER_LOGGER, id.to_string(), Some(*id)),
-        };
-        Target { resource_type, name, owner, subject: resource.to_string() }
-    }
-
-    fn group(id: &str) -> Target {
-        Target { resource_type: GROUP, name: id.to_owned(), owner: None, subject: format!("group {id}") }
-    }
-
-    /// Connects to the broker that must get the request. If any broker will do, returns `any`.
-    async fn route(
-        &self,
-        shared: &Shared,
-        any: Arc<Connection>,
-        lane: Lane,
-    ) -> Result<Arc<Connection>, Error> {
-        match self.owner {
-            Some(id) => shared.find_broker(id, lane).await,
-            None => Ok(any),
+impl ConfigResource {
+    /// The resource type and name on the wire.
+    fn to_wire(&self) -> (i8, String) {
+        match self {
+            ConfigResource::Topic(name) => (TOPIC, name.clone()),
+            ConfigResource::Broker(id) => (BROKER, id.to_string()),
+            ConfigResource::ClusterDefault => (BROKER, String::new()),
+            ConfigResource::BrokerLogger(id) => (BROKER_LOGGER, id.to_string()),
+            ConfigResource::Group(id) => (GROUP, id.clone()),
         }
     }
 
-    /// The error for a response that has no result for the resource.
-    fn omitted(&self, connection: &Connection) -> Error {
-        Error::Protocol {
-            address: connection.address().clone(),
-            reason: format!("the response omits {}", self.subject),
+    /// The broker that must get the requests, or `None` if any broker will do.
+    fn owner(&self) -> Option<BrokerId> {
+        match self {
+            ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => Some(*id),
+            ConfigResource::Topic(_) | ConfigResource::ClusterDefault | ConfigResource::Group(_) => None,
         }
     }
 }
 
-impl std::fmt::Display for ConfigResource {
+impl Display for ConfigResource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             ConfigResource::Topic(name) => write!(f, "topic {name}"),
             ConfigResource::Broker(id) => write!(f, "broker {id}"),
             ConfigResource::ClusterDefault => f.write_str("all brokers"),
             ConfigResource::BrokerLogger(id) => write!(f, "the loggers of broker {id}"),
+            ConfigResource::Group(id) => write!(f, "group {id}"),
         }
     }
 }
 
 /// Where a value comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ConfigSource {
     /// Set on the topic.
     Topic,
@@ -107,17 +85,17 @@ pub enum ConfigSource {
     /// From the broker's configuration file.
     StaticBroker,
     /// Built in.
+    #[default]
     Default,
     /// A log level.
     BrokerLogger,
+    /// Set on the group.
+    Group,
     /// A source that this client does not recognize.
     Other(i8),
 }
 
 impl ConfigSource {
-    /// Set on the group.
-    pub const GROUP: ConfigSource = ConfigSource::Other(8);
-
     fn from_wire(code: i8) -> ConfigSource {
         match code {
             1 => ConfigSource::Topic,
@@ -126,6 +104,7 @@ impl ConfigSource {
             4 => ConfigSource::StaticBroker,
             5 => ConfigSource::Default,
             6 => ConfigSource::BrokerLogger,
+            8 => ConfigSource::Group,
             other => ConfigSource::Other(other),
         }
     }
@@ -133,6 +112,7 @@ impl ConfigSource {
 
 /// The value that one source defines for a config.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConfigSynonym {
     /// The name of the key in this source.
     pub name: String,
@@ -143,7 +123,8 @@ pub struct ConfigSynonym {
 }
 
 /// A config key with its effective value.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConfigEntry {
     /// The key.
     pub name: String,
@@ -207,20 +188,7 @@ impl Admin {
         changes: &[(String, ConfigChange)],
         validate_only: bool,
     ) -> Result<(), Error> {
-        self.alter(&Target::of(resource), changes, validate_only).await
-    }
-
-    /// Like [`Admin::alter_configs`], for a group. The group need not exist.
-    ///
-    /// # Errors
-    /// As [`Admin::alter_configs`].
-    pub async fn alter_group_configs(
-        &self,
-        group: &str,
-        changes: &[(String, ConfigChange)],
-        validate_only: bool,
-    ) -> Result<(), Error> {
-        self.alter(&Target::group(group), changes, validate_only).await
+        self.alter(resource, resource.owner(), changes, validate_only).await
     }
 
     /// Keeps new replicas off a broker by setting `cordoned.log.dirs=*` (KIP-1066). With minikafka, the broker
@@ -246,7 +214,7 @@ impl Admin {
         one_call(async {
             let resource = ConfigResource::Broker(id);
             let changes = [("cordoned.log.dirs".to_owned(), change)];
-            match self.alter(&Target { owner: None, ..Target::of(&resource) }, &changes, false).await {
+            match self.alter(&resource, None, &changes, false).await {
                 // In Apache Kafka, only the broker itself accepts the change.
                 Err(error) if error.kafka_code() == Some(ErrorCode::InvalidRequest) => {
                     self.alter_configs(&resource, &changes, false).await
@@ -257,24 +225,26 @@ impl Admin {
         .await
     }
 
+    /// Sends the changes to `broker`, or to any broker.
     async fn alter(
         &self,
-        target: &Target,
+        resource: &ConfigResource,
+        broker: Option<BrokerId>,
         changes: &[(String, ConfigChange)],
         validate_only: bool,
     ) -> Result<(), Error> {
-        let resource = incremental_alter_configs::ConfigResource {
-            resource_type: target.resource_type,
-            resource_name: target.name.clone(),
-            configs: changes.iter().map(|(key, change)| change.to_wire(key)).collect(),
-        };
-        let request = &IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
+        let (resource_type, resource_name) = resource.to_wire();
+        let configs = changes.iter().map(|(key, change)| change.to_wire(key)).collect();
+        let resources =
+            vec![incremental_alter_configs::ConfigResource { resource_type, resource_name, configs }];
+        let request = &IncrementalAlterConfigsRequest { resources, validate_only };
         self.any_broker("changing configs", RetryPolicy::Mutating, |connection, left| async move {
-            let connection = target.route(&self.shared, connection, Lane::Admin).await?;
+            let connection = self.route(broker, connection, Lane::Admin).await?;
             let response = connection.call(request, left).await?;
-            let result = response.responses.into_iter().next().ok_or_else(|| target.omitted(&connection))?;
+            let result =
+                response.responses.into_iter().next().ok_or_else(|| omitted(&connection, resource))?;
             BrokerError::check(result.error_code, result.error_message)
-                .map_err(|error| Error::broker(&target.subject, error))
+                .map_err(|error| Error::broker(resource, error))
         })
         .await
     }
@@ -288,15 +258,12 @@ impl Admin {
         resource: &ConfigResource,
         keys: Option<&[String]>,
     ) -> Result<Vec<ConfigEntry>, Error> {
-        self.describe(&Target::of(resource), keys).await
-    }
-
-    /// Returns all configs of a group.
-    ///
-    /// # Errors
-    /// The request fails or is rejected.
-    pub async fn describe_group_configs(&self, group: &str) -> Result<Vec<ConfigEntry>, Error> {
-        self.describe(&Target::group(group), None).await
+        let request = &describe_request(resource, keys.map(<[String]>::to_vec));
+        self.any_broker("describing configs", RetryPolicy::ReadOnly, |connection, left| async move {
+            let connection = self.route(resource.owner(), connection, Lane::Control).await?;
+            entries_of(&connection, resource, connection.call(request, left).await?)
+        })
+        .await
     }
 
     /// Returns the ids of the groups that have a config set, whether or not they exist (KIP-1142).
@@ -315,30 +282,29 @@ impl Admin {
         .await
     }
 
-    async fn describe(&self, target: &Target, keys: Option<&[String]>) -> Result<Vec<ConfigEntry>, Error> {
-        self.any_broker("describing configs", RetryPolicy::ReadOnly, |connection, left| async move {
-            let connection = target.route(&self.shared, connection, Lane::Control).await?;
-            request_configs(&connection, target, keys.map(<[String]>::to_vec), left).await
-        })
-        .await
+    /// Connects to `broker`, or returns `any` if there is none.
+    async fn route(
+        &self,
+        broker: Option<BrokerId>,
+        any: Arc<Connection>,
+        lane: Lane,
+    ) -> Result<Arc<Connection>, Error> {
+        match broker {
+            Some(id) => self.shared.find_broker(id, lane).await,
+            None => Ok(any),
+        }
     }
 }
 
-async fn request_configs(
-    connection: &Connection,
-    target: &Target,
-    keys: Option<Vec<String>>,
-    wait: Duration,
-) -> Result<Vec<ConfigEntry>, Error> {
-    entries_of(connection, target, connection.call(&describe_request(target, keys), wait).await?)
+/// The error for a response that has no result for its resource.
+fn omitted(connection: &Connection, subject: impl Display) -> Error {
+    Error::Protocol { address: connection.address().clone(), reason: format!("the response omits {subject}") }
 }
 
-fn describe_request(target: &Target, keys: Option<Vec<String>>) -> DescribeConfigsRequest {
-    let requested = describe_configs::ConfigResource {
-        resource_type: target.resource_type,
-        resource_name: target.name.clone(),
-        configuration_keys: keys,
-    };
+fn describe_request(resource: &ConfigResource, keys: Option<Vec<String>>) -> DescribeConfigsRequest {
+    let (resource_type, resource_name) = resource.to_wire();
+    let requested =
+        describe_configs::ConfigResource { resource_type, resource_name, configuration_keys: keys };
     DescribeConfigsRequest {
         resources: vec![requested],
         include_synonyms: true,
@@ -348,12 +314,12 @@ fn describe_request(target: &Target, keys: Option<Vec<String>>) -> DescribeConfi
 
 fn entries_of(
     connection: &Connection,
-    target: &Target,
+    subject: impl Display,
     response: DescribeConfigsResponse,
 ) -> Result<Vec<ConfigEntry>, Error> {
-    let result = response.results.into_iter().next().ok_or_else(|| target.omitted(connection))?;
+    let result = response.results.into_iter().next().ok_or_else(|| omitted(connection, &subject))?;
     BrokerError::check(result.error_code, result.error_message)
-        .map_err(|error| Error::broker(&target.subject, error))?;
+        .map_err(|error| Error::broker(subject, error))?;
     Ok(result.configs.into_iter().map(ConfigEntry::from_wire).collect())
 }
 
@@ -361,7 +327,7 @@ const MIN_ISR: &str = "min.insync.replicas";
 
 /// The request with which a producer reads a topic's `min.insync.replicas`.
 pub(crate) fn min_isr_request(topic: &str) -> DescribeConfigsRequest {
-    describe_request(&Target::of(&ConfigResource::Topic(topic.to_owned())), Some(vec![MIN_ISR.to_owned()]))
+    describe_request(&ConfigResource::Topic(topic.to_owned()), Some(vec![MIN_ISR.to_owned()]))
 }
 
 /// Reads the value from the response to [`min_isr_request`].
@@ -371,10 +337,8 @@ pub(crate) fn min_isr_of_response(
     response: DescribeConfigsResponse,
 ) -> Result<u16, Error> {
     let resource = ConfigResource::Topic(topic.to_owned());
-    let mut target = Target::of(&resource);
     // Errors name the request, because a producer's user may not expect it, or the ACL that it needs.
-    target.subject = format!("DescribeConfigs of {resource}");
-    let entries = entries_of(connection, &target, response)?;
+    let entries = entries_of(connection, format!("DescribeConfigs of {resource}"), response)?;
     let value = entries.into_iter().find(|entry| entry.name == MIN_ISR).and_then(|entry| entry.value);
     value.and_then(|text| text.parse().ok()).ok_or_else(|| {
         let message = Some(format!("the response omits {MIN_ISR}"));

@@ -17,6 +17,17 @@ use crate::deadline::one_call;
 use crate::error::{BrokerError, Error};
 use crate::metadata::ClusterView;
 
+/// A group's progress.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct GroupLag {
+    /// The partitions, in sorted order.
+    pub partitions: Vec<PartitionLag>,
+    /// The error of a leader that did not respond in time, whose partitions have no end offset. A caller with
+    /// many groups can then avoid waiting for that leader once per group.
+    pub timeout: Option<Error>,
+}
+
 /// A group's progress in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -110,26 +121,11 @@ impl Admin {
     ///
     /// # Errors
     /// The group's offsets or the metadata cannot be fetched.
-    pub async fn group_lag(&self, group: &GroupDescription) -> Result<Vec<PartitionLag>, Error> {
-        Ok(self.group_lag_and_timeout(group).await?.0)
-    }
-
-    /// Like [`Admin::group_lag`], and also returns the error of a leader that did not respond in time. A
-    /// caller with many groups can then avoid waiting for that leader once per group.
-    ///
-    /// # Errors
-    /// The group's offsets or the metadata cannot be fetched.
-    pub async fn group_lag_and_timeout(
-        &self,
-        group: &GroupDescription,
-    ) -> Result<(Vec<PartitionLag>, Option<Error>), Error> {
+    pub async fn group_lag(&self, group: &GroupDescription) -> Result<GroupLag, Error> {
         one_call(self.look_up_lag(group)).await
     }
 
-    async fn look_up_lag(
-        &self,
-        group: &GroupDescription,
-    ) -> Result<(Vec<PartitionLag>, Option<Error>), Error> {
+    async fn look_up_lag(&self, group: &GroupDescription) -> Result<GroupLag, Error> {
         let (mut offsets, share_offsets) = if group.is_share_group {
             let share_offsets = self.share_group_offsets(&group.id).await?;
             (start_offsets(&share_offsets), share_offsets)
@@ -170,7 +166,7 @@ impl Admin {
             partition: key.1,
             member_id,
         });
-        Ok((lags.collect(), timeout))
+        Ok(GroupLag { partitions: lags.collect(), timeout })
     }
 
     /// Computes the offsets of a reset without committing them. Each is clamped to the range of its log.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use minikafka_model::ErrorCode;
 
 use crate::backoff::Backoff;
+use crate::config::IsolationLevel;
 use crate::connection::{Connection, Lane, Request};
 use crate::deadline::call_started;
 use crate::error::Error;
@@ -17,6 +18,7 @@ use crate::shared::Shared;
 #[derive(Clone)]
 pub struct Admin {
     pub(super) shared: Arc<Shared>,
+    pub(super) isolation: IsolationLevel,
 }
 
 impl std::fmt::Debug for Admin {
@@ -49,7 +51,13 @@ impl RetryPolicy {
 
 impl Admin {
     pub(crate) fn new(shared: Arc<Shared>) -> Admin {
-        Admin { shared }
+        Admin { isolation: shared.config.isolation_level, shared }
+    }
+
+    /// Returns an admin client that looks offsets up at this level, instead of at `isolation.level`.
+    #[must_use]
+    pub fn with_isolation(&self, isolation: IsolationLevel) -> Admin {
+        Admin { shared: self.shared.clone(), isolation }
     }
 
     /// Connects to the broker that the metadata names as controller. This is for clusters with ZooKeeper,

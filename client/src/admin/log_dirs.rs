@@ -9,6 +9,7 @@ use crate::error::{BrokerError, Error};
 
 /// One log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LogDir {
     /// Its path on the broker.
     pub path: String,
@@ -24,6 +25,7 @@ pub struct LogDir {
 
 /// One replica in a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LogDirReplica {
     /// The topic.
     pub topic: String,

@@ -26,7 +26,7 @@ pub use configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource, Confi
 pub(crate) use configs::{min_isr_of_response, min_isr_request};
 pub use features::{FeatureChange, FeatureUpdate};
 pub use group_description::{GroupDescription, GroupMember};
-pub use group_offsets::{PartitionLag, ResetTo};
+pub use group_offsets::{GroupLag, PartitionLag, ResetTo};
 pub use groups::GroupListing;
 pub use handle::Admin;
 pub(crate) use handle::millis;
@@ -37,7 +37,7 @@ pub use partitions::{ElectionType, EligibleLeaders, MorePartitions, TopicDescrip
 pub use producers::ActiveProducer;
 pub use quorum::{QuorumDescription, QuorumReplica, VoterEndpoint};
 pub use quotas::{QuotaEntity, QuotaFilter};
-pub use reassignments::Reassignment;
+pub use reassignments::{FactorChange, Reassignment};
 pub use scram::ScramCredentialInfo;
 pub use share_groups::ShareGroupOffset;
 pub use topics::{CreatedTopic, NewTopic};

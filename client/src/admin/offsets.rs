@@ -31,6 +31,7 @@ const FIRST_WITH_ISOLATION: i16 = 2;
 
 /// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
@@ -76,6 +77,7 @@ impl OffsetSpec {
 
 /// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct FoundOffset {
     /// The offset, or `None` if every record is older than the requested timestamp.
     pub offset: Option<Offset>,
@@ -87,6 +89,7 @@ pub struct FoundOffset {
 
 /// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct EpochEnd {
     /// The largest epoch at or below the requested one, if the leader has any.
     pub epoch: Option<LeaderEpoch>,
@@ -203,15 +206,7 @@ impl Admin {
         &self,
         requested: &[(String, i32, OffsetSpec)],
     ) -> Vec<((String, i32), Result<FoundOffset, Error>)> {
-        self.list_offsets_with_isolation(requested, self.shared.config.isolation_level).await
-    }
-
-    /// Like [`Admin::list_offsets`], at another isolation level than the client's.
-    pub async fn list_offsets_with_isolation(
-        &self,
-        requested: &[(String, i32, OffsetSpec)],
-        isolation: IsolationLevel,
-    ) -> Vec<((String, i32), Result<FoundOffset, Error>)> {
+        let isolation = self.isolation;
         let limit = self.shared.config.default_api_timeout;
         let deadline = call_started() + limit;
         let batched = &batched_requests(&self.shared, requested, isolation, deadline).await;

@@ -17,6 +17,7 @@ use crate::metadata::{PartitionView, TopicView, node, node_ids};
 
 /// A topic with its eligible leader replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopicDescription {
     /// The topic's metadata.
     pub view: TopicView,
@@ -24,8 +25,16 @@ pub struct TopicDescription {
     pub eligible: Option<BTreeMap<PartitionIndex, EligibleLeaders>>,
 }
 
+/// Describes a topic without its eligible leaders, which Metadata does not report.
+impl From<TopicView> for TopicDescription {
+    fn from(view: TopicView) -> TopicDescription {
+        TopicDescription { view, eligible: None }
+    }
+}
+
 /// Replicas outside the ISR that have all committed records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct EligibleLeaders {
     /// The replicas that can become leader without data loss.
     pub elr: Vec<BrokerId>,
@@ -35,6 +44,7 @@ pub struct EligibleLeaders {
 
 /// The type of a manual leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ElectionType {
     /// Elects the first replica if it is in sync.
     Preferred,

@@ -17,6 +17,7 @@ const METADATA_LOG: &str = "__cluster_metadata";
 
 /// The state of the quorum as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct QuorumDescription {
     /// The active controller.
     pub leader: Option<BrokerId>,
@@ -34,6 +35,7 @@ pub struct QuorumDescription {
 
 /// A voter or observer of the quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct QuorumReplica {
     /// Its node id.
     pub id: BrokerId,

@@ -18,6 +18,7 @@ const FIRST_WITH_FACTOR_CHECK: i16 = 1;
 
 /// A partition reassignment in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Reassignment {
     /// Old and new replicas.
     pub replicas: Vec<BrokerId>,
@@ -25,6 +26,15 @@ pub struct Reassignment {
     pub adding: Vec<BrokerId>,
     /// The replicas being removed.
     pub removing: Vec<BrokerId>,
+}
+
+/// Whether a reassignment may change a partition's replication factor (KIP-860).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FactorChange {
+    /// The partition gets as many replicas as are named.
+    Allow,
+    /// Another number of replicas is an error. It requires Kafka 4.1.
+    Refuse,
 }
 
 /// A topic name and partition index.
@@ -38,26 +48,9 @@ impl Admin {
     pub async fn alter_reassignments(
         &self,
         wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
+        factor: FactorChange,
     ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
-        self.reassign(wanted, true).await
-    }
-
-    /// Like [`Admin::alter_reassignments`], but rejects a change of the replication factor (KIP-860).
-    ///
-    /// # Errors
-    /// As [`Admin::alter_reassignments`]. It requires Kafka 4.1.
-    pub async fn alter_reassignments_keeping_factor(
-        &self,
-        wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
-    ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
-        self.reassign(wanted, false).await
-    }
-
-    async fn reassign(
-        &self,
-        wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
-        allow_replication_factor_change: bool,
-    ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
+        let allow_replication_factor_change = factor == FactorChange::Allow;
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for ((topic, partition), replicas) in wanted {
             topics.entry(topic).or_default().push(ReassignablePartition {

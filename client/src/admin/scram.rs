@@ -1,10 +1,9 @@
 //! Manages SCRAM credentials (KIP-554).
 
 use minikafka_model::ErrorCode;
-use minikafka_model::scram::{ITERATIONS, InvalidPasswordSpec, ScramMechanism};
-use minikafka_security::{random_token, scram};
+use minikafka_model::scram::ScramMechanism;
 use minikafka_wire::alter_user_scram_credentials::{
-    AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
+    AlterUserScramCredentialsRequest, ScramCredentialDeletion,
 };
 use minikafka_wire::describe_user_scram_credentials::{DescribeUserScramCredentialsRequest, UserName};
 
@@ -58,6 +57,7 @@ impl Admin {
     ///
     /// # Errors
     /// `iterations` is not from 4096 to 16384, the password is empty, or the request fails or is rejected.
+    #[cfg(feature = "security")]
     pub async fn set_scram_credential(
         &self,
         user: &str,
@@ -65,6 +65,10 @@ impl Admin {
         password: &str,
         iterations: u32,
     ) -> Result<(), Error> {
+        use minikafka_model::scram::{ITERATIONS, InvalidPasswordSpec};
+        use minikafka_security::{random_token, scram};
+        use minikafka_wire::alter_user_scram_credentials::ScramCredentialUpsertion;
+
         let invalid = |problem: InvalidPasswordSpec| {
             Err(Error::local(format!("user {user}"), ErrorCode::UnacceptableCredential, problem.to_string()))
         };

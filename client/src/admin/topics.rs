@@ -89,6 +89,7 @@ impl NewTopic {
 
 /// A topic as it was created.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CreatedTopic {
     /// The topic id, if reported.
     pub id: Option<TopicId>,

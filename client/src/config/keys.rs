@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::address::Address;
-use super::value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset, Value};
+use super::value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset, Partitioner, Value};
 
 /// One configuration key.
 #[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
 pub struct ConfigKey {
     /// Kafka's name.
     pub name: &'static str,
@@ -22,6 +23,7 @@ macro_rules! keys {
     ($($(#[doc = $doc:literal])+ $field:ident: $kind:ty = $name:literal, $default:literal;)*) => {
         /// The effective configuration, built by [`ClientBuilder`](crate::ClientBuilder).
         #[derive(Debug, Clone, PartialEq)]
+        #[non_exhaustive]
         pub struct ClientConfig { $($(#[doc = $doc])+ pub $field: $kind,)* }
 
         /// Every key this client knows, with its default.
@@ -75,6 +77,8 @@ keys! {
     connection_setup_timeout: Duration = "socket.connection.setup.timeout.ms", "10000";
     /// Interval at which metadata is refreshed even without errors.
     metadata_max_age: Duration = "metadata.max.age.ms", "300000";
+    /// How long after its last write a producer's topic is forgotten. At least 5 s.
+    metadata_max_idle: Duration = "metadata.max.idle.ms", "300000";
     /// Let the broker create a missing topic on first use.
     allow_auto_create_topics: bool = "allow.auto.create.topics", "true";
     /// The acknowledgements that a write requires: `all`, `1` or `0`.
@@ -99,6 +103,8 @@ keys! {
     max_block: Duration = "max.block.ms", "60000";
     /// How batches are compressed: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     compression: Compression = "compression.type", "none";
+    /// How a key chooses its partition, by librdkafka's names.
+    partitioner: Partitioner = "partitioner", "murmur2_random";
     /// Spread records over partitions as if none had a key.
     partitioner_ignore_keys: bool = "partitioner.ignore.keys", "false";
     /// Reject writes to topics with a lower effective min ISR. Requires acks=all. Not a Kafka key.
@@ -143,6 +149,8 @@ keys! {
     enable_auto_commit: bool = "enable.auto.commit", "true";
     /// Interval between automatic commits.
     auto_commit_interval: Duration = "auto.commit.interval.ms", "5000";
+    /// If false, only the records given to an offset store count as processed. It is librdkafka's key.
+    enable_auto_offset_store: bool = "enable.auto.offset.store", "true";
 }
 
 /// Keys of the Java client that this client accepts without effect, each with the reason.
@@ -165,9 +173,9 @@ pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ),
     ("metadata.recovery.strategy", "the bootstrap servers are used whenever no known broker responds"),
     ("metric.reporters", "there are no Java classes"),
-    ("metrics.num.samples", "there are no metrics yet"),
-    ("metrics.recording.level", "there are no metrics yet"),
-    ("metrics.sample.window.ms", "there are no metrics yet"),
+    ("metrics.num.samples", "call metrics() on the producer or consumer"),
+    ("metrics.recording.level", "call metrics() on the producer or consumer"),
+    ("metrics.sample.window.ms", "call metrics() on the producer or consumer"),
     ("partitioner.adaptive.partitioning.enable", "partitions with shorter queues are always preferred"),
     ("partitioner.availability.timeout.ms", "partitions with shorter queues are always preferred"),
     ("partitioner.class", "there are no Java classes; use partitioner, or ClientBuilder::partitioner"),

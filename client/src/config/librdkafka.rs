@@ -1,15 +1,14 @@
 //! The keys that librdkafka has and the Java client lacks.
 //!
-//! Most of the supported ones are aliases, which are converted to a key of the Java client. Released versions
-//! of this client ignored all of them, so a setting that cannot be honoured is a warning, never an error.
+//! Most of the supported ones are aliases, which are converted to a key of the Java client. An invalid value is an
+//! error. A valid one that conflicts with another setting gives way to it, with a warning.
 
 use std::time::Duration;
 
-use super::value::{Partitioner, Value};
-use super::{ConfigError, MAX_IDEMPOTENT_IN_FLIGHT, Settings};
+use super::{ClientConfig, ConfigError, MAX_IDEMPOTENT_IN_FLIGHT, Settings};
 
-pub(super) const PARTITIONER: &str = "partitioner";
-pub(super) const AUTO_OFFSET_STORE: &str = "enable.auto.offset.store";
+/// The keys of [`ClientConfig`] that only librdkafka has.
+pub(super) const OWN_KEYS: [&str; 2] = ["partitioner", "enable.auto.offset.store"];
 
 /// The upper limit of librdkafka's integer settings.
 const MAX: u64 = i32::MAX as u64;
@@ -136,7 +135,7 @@ pub fn canonical_key(key: &str) -> &str {
 
 /// Lists the keys of librdkafka that take effect in this client.
 pub(super) fn supported() -> impl Iterator<Item = &'static str> {
-    ALIASES.iter().map(|(alias, ..)| *alias).chain([PARTITIONER, AUTO_OFFSET_STORE])
+    ALIASES.iter().map(|(alias, ..)| *alias).chain(OWN_KEYS)
 }
 
 impl Conversion {
@@ -157,82 +156,66 @@ impl Conversion {
     }
 }
 
-/// Parses `true` or `false`, or one of librdkafka's short forms.
-fn boolean(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" => Ok(true),
-        "0" | "f" | "F" => Ok(false),
-        _ => bool::parse(text),
-    }
-}
-
 impl Settings {
     /// Applies the supported keys of librdkafka. Call it after all other settings have been applied, because
     /// those take precedence.
-    pub(super) fn apply_librdkafka(&mut self) {
+    pub(super) fn apply_librdkafka(&mut self) -> Result<(), ConfigError> {
         for &(alias, name, conversion) in ALIASES {
-            self.apply_or_warn(alias, |settings, text| settings.set_alias(name, &conversion.apply(text)?));
-        }
-        self.apply_or_warn(PARTITIONER, |settings, text| {
-            settings.extras.partitioner = Partitioner::parse(text)?;
-            if settings.config.partitioner_ignore_keys {
-                return Err("partitioner.ignore.keys=true has precedence".to_owned());
+            let Some(text) = self.librdkafka.remove(alias) else { continue };
+            let mut changed = self.clone();
+            let converted = conversion.apply(text.expose());
+            // The error omits the value, which may have come from a secret.
+            converted
+                .and_then(|value| changed.apply(name, &value).map_err(|error| without_value(name, error)))
+                .map_err(|problem| ConfigError::Conflict(format!("{alias} is invalid: {problem}")))?;
+
+            if let Err(conflict) = self.adopt_alias(name, changed) {
+                self.warnings.add(format!("{alias} is ignored: {conflict}"));
             }
-            Ok(())
-        });
-        self.apply_or_warn(AUTO_OFFSET_STORE, |settings, text| {
-            settings.extras.manual_offset_store = !boolean(text)?;
-            Ok(())
-        });
+        }
+
+        if self.config.partitioner_ignore_keys && self.given.contains("partitioner") {
+            self.config.partitioner = ClientConfig::default().partitioner;
+            self.warnings
+                .add("partitioner is ignored: partitioner.ignore.keys=true has precedence".to_owned());
+        }
+        Ok(())
     }
 
-    /// Runs `apply` on the value of `key`, if that key was set. `apply` gets a copy of the settings, so that
-    /// an error changes nothing and only adds a warning.
-    fn apply_or_warn(&mut self, key: &str, apply: impl FnOnce(&mut Settings, &str) -> Result<(), String>) {
-        let Some(value) = self.librdkafka.remove(key) else { return };
-        let mut changed = self.clone();
-        match apply(&mut changed, value.expose()) {
-            Ok(()) => *self = changed,
-            Err(problem) => self.extras.warnings.add(format!("{key} is ignored: {problem}")),
-        }
-    }
-
-    /// Sets the Java client's key `name` on behalf of an alias, and checks that the result is consistent with
-    /// the other settings. An error may leave `self` changed, so the caller must work on a copy.
-    fn set_alias(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let before = self.clone();
-        self.apply(name, value).map_err(|error| {
-            // The parser's message quotes the value, which a warning must not contain.
-            if name == "bootstrap.servers" {
-                return "expected a list of host:port".to_owned();
-            }
-            match error {
-                ConfigError::BadValue { problem, .. } => problem,
-                other => other.to_string(),
-            }
-        })?;
-
+    /// Takes over `changed`, in which an alias has set the Java client's key `name`, unless that conflicts with
+    /// another setting.
+    fn adopt_alias(&mut self, name: &str, mut changed: Settings) -> Result<(), String> {
         // The Java client's key was given too. It wins, and the alias may only agree with it.
-        if before.given.contains(name) {
-            if self.config != before.config {
+        if self.given.contains(name) {
+            if changed.config != self.config {
                 return Err(format!("{name} has another value, and takes precedence; use that key"));
             }
-            *self = before;
             return Ok(());
         }
 
-        self.has_message_timeout |= name == "delivery.timeout.ms";
+        changed.has_message_timeout |= name == "delivery.timeout.ms";
         // If the settings are invalid even without the alias, the alias is not to blame. The final call of
         // `finish` reports that error.
-        let Ok(before) = before.finish() else { return Ok(()) };
-        let after = self.clone().finish().map_err(|error| error.to_string())?;
-        if after.delivery_timeout <= after.linger {
-            return Err("the delivery timeout must be longer than linger.ms".to_owned());
+        if let Ok(before) = self.clone().finish() {
+            let after = changed.clone().finish().map_err(|error| error.to_string())?;
+            if after.delivery_timeout <= after.linger {
+                return Err("the delivery timeout must be longer than linger.ms".to_owned());
+            }
+            if before.enable_idempotence && after.max_in_flight > MAX_IDEMPOTENT_IN_FLIGHT {
+                return Err("more than 5 requests in flight need enable.idempotence=false".to_owned());
+            }
         }
-        if before.enable_idempotence && after.max_in_flight > MAX_IDEMPOTENT_IN_FLIGHT {
-            return Err("more than 5 requests in flight need enable.idempotence=false".to_owned());
-        }
+        *self = changed;
         Ok(())
+    }
+}
+
+/// Says what is wrong with a value of the key `name`, without quoting it.
+fn without_value(name: &str, error: ConfigError) -> String {
+    match error {
+        _ if name == "bootstrap.servers" => "expected a list of host:port".to_owned(),
+        ConfigError::BadValue { problem, .. } => problem,
+        other => other.to_string(),
     }
 }
 
@@ -269,7 +252,7 @@ mod tests {
             ("topic.metadata.refresh.interval.ms=7", "metadata.max.age.ms=7"),
             ("auto.offset.reset=smallest", "auto.offset.reset=earliest"),
             ("auto.offset.reset=error", "auto.offset.reset=none"),
-            ("enable.partition.eof=false enable.auto.offset.store=0", ""),
+            ("enable.partition.eof=false enable.auto.offset.store=0", "enable.auto.offset.store=false"),
         ] {
             assert_eq!(build(librdkafka), (build(java).0, String::new()), "{librdkafka}");
         }
@@ -280,19 +263,14 @@ mod tests {
     #[tokio::test]
     async fn a_setting_that_cannot_be_honoured_only_warns() {
         for (setting, others, warning) in [
-            ("request.required.acks=2", "", "expected one of all, 1, 0"),
             ("request.required.acks=1", "acks=all", "acks has another value"),
             ("request.required.acks=1", "enable.idempotence=true", "conflicts with acks=1"),
             ("message.send.max.retries=0", "transactional.id=a", "transactional.id needs"),
             ("max.in.flight=1000000", "", "need enable.idempotence=false"),
             ("message.timeout.ms=5", "", "longer than linger.ms"),
             ("queue.buffering.max.ms=900", "delivery.timeout.ms=800", "longer than linger.ms"),
-            ("queue.buffering.max.ms=NaN", "", "expected a number"),
-            ("topic.metadata.refresh.interval.ms=-1", "", "expected an integer"),
             ("metadata.broker.list=SSL://127.0.0.1:2", "", "bootstrap.servers has another value"),
-            ("partitioner=crc", "", "consistent_random"),
             ("partitioner=fnv1a", "partitioner.ignore.keys=true", "has precedence"),
-            ("enable.auto.offset.store=no", "", "expected true or false"),
             ("enable.gapless.guarantee=true", "", "use a transaction"),
             ("mesage.timeout.ms=1", "", "did you mean message.timeout.ms?"),
         ] {
@@ -301,6 +279,22 @@ mod tests {
                 assert_eq!(config, build(others).0, "{both}");
                 assert!(warnings.contains(warning), "{both}: {warnings}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn an_invalid_value_is_an_error_that_names_its_key() {
+        for (key, value, problem) in [
+            ("request.required.acks", "2", "expected one of all, 1, 0"),
+            ("queue.buffering.max.ms", "NaN", "expected a number"),
+            ("topic.metadata.refresh.interval.ms", "-1", "expected an integer"),
+            ("partitioner", "crc", "consistent_random"),
+            ("enable.auto.offset.store", "no", "expected true or false"),
+            ("metadata.max.idle.ms", "1", "expected 5000 ms or more"),
+        ] {
+            let built = Client::builder().bootstrap("127.0.0.1:1").set(key, value).and_then(|it| it.build());
+            let error = built.expect_err(key).to_string();
+            assert!(error.starts_with(key) && error.contains(problem), "{error}");
         }
     }
 

@@ -1,10 +1,12 @@
 //! Parses and validates the client configuration.
 //!
 //! [`Settings::set`] collects the keys in any order. [`Settings::load`] then resolves placeholders, applies
-//! librdkafka's keys and reads the TLS and SASL files. [`Settings::finish`] checks the settings against each
+//! librdkafka's keys and checks the security protocol. [`Settings::finish`] checks the settings against each
 //! other, and returns the [`ClientConfig`].
 
 mod address;
+#[cfg(feature = "security")]
+mod credentials;
 mod keys;
 mod librdkafka;
 mod security;
@@ -14,22 +16,20 @@ mod warnings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use minikafka_model::config::{check_pem_value, is_key_like, misspelled_key};
+pub use address::Address;
+#[cfg(feature = "security")]
+pub(crate) use credentials::Login;
+use keys::WITHOUT_EFFECT;
+pub use keys::{ClientConfig, ConfigKey, KEYS};
+pub use librdkafka::canonical_key;
+use minikafka_model::config::{SecurityProtocol, check_pem_value, is_key_like, misspelled_key};
 use minikafka_model::properties;
 use minikafka_security::Secret;
 use minikafka_security::config_provider::ConfigProviders;
-use minikafka_security::oauth::TokenProvider;
-
-pub use address::Address;
-pub use keys::{ClientConfig, ConfigKey, KEYS};
-pub use librdkafka::canonical_key;
-pub use value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset};
-
-use keys::WITHOUT_EFFECT;
-use security::SecuritySettings;
-pub(crate) use security::{Login, Security};
-pub(crate) use value::{Partitioner, Value};
-use warnings::Warnings;
+pub(crate) use security::SecuritySettings;
+pub(crate) use value::Value;
+pub use value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset, Partitioner};
+pub(crate) use warnings::Warnings;
 
 /// An invalid configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -65,40 +65,9 @@ fn did_you_mean(nearest: Option<&str>) -> String {
     nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"))
 }
 
-/// The settings that are not in [`ClientConfig`]. Programs may construct that struct, so a new field there
-/// would break them.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Extras {
-    pub(crate) partitioner: Partitioner,
-    /// Whether the application stores its offsets itself (`enable.auto.offset.store=false`).
-    pub(crate) manual_offset_store: bool,
-    metadata_max_idle: Option<Duration>,
-    pub(crate) warnings: Warnings,
-}
-
-const METADATA_MAX_IDLE: &str = "metadata.max.idle.ms";
-const DEFAULT_METADATA_MAX_IDLE: Duration = Duration::from_secs(300);
+const MIN_METADATA_IDLE: Duration = Duration::from_secs(5);
 /// A broker remembers the last five batches of a producer, so it cannot recognise a retry of an earlier one.
 const MAX_IDEMPOTENT_IN_FLIGHT: usize = 5;
-
-impl Extras {
-    /// How long after its last write a producer's topic is forgotten.
-    pub(crate) fn metadata_max_idle(&self) -> Duration {
-        self.metadata_max_idle.unwrap_or(DEFAULT_METADATA_MAX_IDLE)
-    }
-
-    /// Sets `metadata.max.idle.ms`. Released versions accepted any value, so an invalid one is only a
-    /// warning.
-    fn set_metadata_max_idle(&mut self, text: &str) {
-        const MIN: Duration = Duration::from_secs(5);
-        match Duration::parse(text) {
-            Ok(idle) if idle >= MIN => self.metadata_max_idle = Some(idle),
-            _ => self
-                .warnings
-                .add(format!("{METADATA_MAX_IDLE} is ignored: expected {} ms or more", MIN.as_millis())),
-        }
-    }
-}
 
 /// Collects settings, remembers which were given, and checks them together.
 #[derive(Debug, Clone, Default)]
@@ -106,7 +75,7 @@ pub(crate) struct Settings {
     config: ClientConfig,
     /// The keys of `config` that were set explicitly.
     given: BTreeSet<String>,
-    security: SecuritySettings,
+    pub(crate) security: SecuritySettings,
     /// The config providers, which resolve placeholders such as `${file:path:key}`.
     providers: ConfigProviders,
     /// The values that may contain placeholders. They are applied in `load`, because a later key may define
@@ -121,7 +90,7 @@ pub(crate) struct Settings {
     /// The keys that came from environment variables. Many variables are not meant for a client, so an
     /// unknown one causes no warning unless it resembles a known key.
     pub(crate) from_environment: BTreeSet<String>,
-    pub(crate) extras: Extras,
+    pub(crate) warnings: Warnings,
 }
 
 impl Settings {
@@ -139,10 +108,6 @@ impl Settings {
         }
     }
 
-    pub(crate) fn set_token_provider(&mut self, provider: TokenProvider) {
-        self.security.token_provider = Some(provider);
-    }
-
     /// Resolves the placeholders of the deferred values, and applies the results.
     fn replace_placeholders(&mut self) -> Result<(), ConfigError> {
         for (key, written) in &std::mem::take(&mut self.deferred) {
@@ -157,7 +122,7 @@ impl Settings {
                 value => value.unwrap_or_default(),
             };
             if is_used && value.is_empty() {
-                self.extras.warnings.add(format!(
+                self.warnings.add(format!(
                     "{key}: {} is empty; put the value in that file or variable",
                     written.expose()
                 ));
@@ -201,11 +166,7 @@ impl Settings {
         if self.security.set(key, value) {
             return Ok(());
         }
-        if key == METADATA_MAX_IDLE {
-            self.extras.set_metadata_max_idle(value);
-            return Ok(());
-        }
-        if librdkafka::supported().any(|known| known == key) {
+        if canonical_key(key) != key {
             self.librdkafka.insert(key.to_owned(), Secret::new(value));
             return Ok(());
         }
@@ -214,12 +175,12 @@ impl Settings {
             librdkafka::UNSUPPORTED.iter().find(|(known, ..)| *known == key)
         {
             if !harmless_value.is_some_and(|harmless_value| harmless_value.eq_ignore_ascii_case(value)) {
-                self.extras.warnings.add(format!("{key} has no effect here: {reason}"));
+                self.warnings.add(format!("{key} has no effect here: {reason}"));
             }
             return Ok(());
         }
         if let Some((_, reason)) = WITHOUT_EFFECT.iter().find(|(known, _)| *known == key) {
-            self.extras.warnings.add(format!("{key} has no effect here: {reason}"));
+            self.warnings.add(format!("{key} has no effect here: {reason}"));
             return Ok(());
         }
 
@@ -230,12 +191,14 @@ impl Settings {
     fn report_unknown(&mut self, key: &str) -> Result<(), ConfigError> {
         if key == "min.insync.replicas" && !self.from_environment.contains(key) {
             let advice = "it is a setting of topics; require.min.insync.replicas makes the client check it";
-            self.extras.warnings.add(format!("unknown key {key} (ignored): {advice}"));
+            self.warnings.add(format!("unknown key {key} (ignored): {advice}"));
             return Ok(());
         }
 
-        let known = KEYS.iter().map(|key| key.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
-        let nearest = misspelled_key(key, known.chain(["security.protocol", METADATA_MAX_IDLE]));
+        // Only the Java client's keys count here, because a variable such as `KAFKA_PARTITION` is no mistake.
+        let known = KEYS.iter().map(|key| key.name).filter(|name| !librdkafka::OWN_KEYS.contains(name));
+        let known = known.chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
+        let nearest = misspelled_key(key, known.chain(["security.protocol"]));
         if nearest.is_some() || !is_key_like(key) {
             return Err(ConfigError::UnknownKey { key: key.to_owned(), nearest: nearest.map(str::to_owned) });
         }
@@ -243,7 +206,7 @@ impl Settings {
         // The key may belong to a serializer, a vendor or another Kafka version.
         let nearest = misspelled_key(key, librdkafka::supported());
         if nearest.is_some() || !self.from_environment.contains(key) {
-            self.extras.warnings.add(format!("unknown key {key} (ignored){}", did_you_mean(nearest)));
+            self.warnings.add(format!("unknown key {key} (ignored){}", did_you_mean(nearest)));
         }
         Ok(())
     }
@@ -260,17 +223,17 @@ impl Settings {
         Ok(())
     }
 
-    /// Resolves the placeholders, applies librdkafka's keys, loads the TLS and SASL settings, and reports the
-    /// warnings.
-    pub(crate) fn load(&mut self) -> Result<Security, ConfigError> {
-        let security = self.replace_placeholders().and_then(|()| {
-            self.apply_librdkafka();
-            let loaded = self.security.load(&mut self.extras.warnings);
-            loaded.map_err(|error| ConfigError::Conflict(error.to_string()))
+    /// Resolves the placeholders, applies librdkafka's keys, and reports the warnings. Returns the protocol that the
+    /// TLS and SASL settings ask for.
+    pub(crate) fn load(&mut self) -> Result<SecurityProtocol, ConfigError> {
+        let protocol = self.replace_placeholders().and_then(|()| {
+            self.apply_librdkafka()?;
+            let checked = self.security.check(&mut self.warnings);
+            checked.map_err(|error| ConfigError::Conflict(error.to_string()))
         });
         // Report the warnings even if loading has failed, because one of them may explain the error.
-        self.extras.warnings.report_all();
-        security
+        self.warnings.report_all();
+        protocol
     }
 
     /// Validates ranges and combinations of settings, after [`Settings::load`].
@@ -314,6 +277,12 @@ impl Settings {
                 let problem = format!("expected an integer from {min} to {}", i32::MAX);
                 return Err(ConfigError::BadValue { key: key.to_owned(), value: value.to_string(), problem });
             }
+        }
+
+        if config.metadata_max_idle < MIN_METADATA_IDLE {
+            let (key, value) = ("metadata.max.idle.ms".to_owned(), config.metadata_max_idle.show());
+            let problem = format!("expected {} ms or more", MIN_METADATA_IDLE.show());
+            return Err(ConfigError::BadValue { key, value, problem });
         }
 
         if !config.compression.codec().is_built_in() {

@@ -2,24 +2,18 @@
 //! [`ClientConfig`](super::ClientConfig), whose values may be printed.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use minikafka_model::config::{Resolved, SecurityProtocol, misspelled_key};
-use minikafka_model::scram::ScramMechanism;
-use minikafka_security::oauth::{TokenProvider, TokenRetriever};
-use minikafka_security::rustls;
-use minikafka_security::sasl::{JaasFile, LoginModule, Mechanism};
-use minikafka_security::tls::TlsSettings;
 use minikafka_security::{Secret, SetupError};
 
 use super::warnings::Warnings;
 
 const PROTOCOL: &str = "security.protocol";
-const JAAS: &str = "sasl.jaas.config";
-const MECHANISM: &str = "sasl.mechanism";
-const HANDLER: &str = "sasl.login.callback.handler.class";
-const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
-const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
+pub(super) const JAAS: &str = "sasl.jaas.config";
+pub(super) const MECHANISM: &str = "sasl.mechanism";
+pub(super) const HANDLER: &str = "sasl.login.callback.handler.class";
+pub(super) const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
+pub(super) const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
 const TOKEN_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 
@@ -74,27 +68,6 @@ const UNUSED: &[&str] = &[
     "ssl.trustmanager.algorithm",
 ];
 
-/// The keys that name a Java class, each with the Kafka classes whose behaviour this client implements. The
-/// classes are matched by suffix, because a program may shade their package.
-const OAUTH_CLASSES: &[(&str, &[&str])] = &[
-    (
-        HANDLER,
-        &[
-            "oauthbearer.OAuthBearerLoginCallbackHandler",
-            "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
-            "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
-        ],
-    ),
-    (
-        RETRIEVER,
-        &[
-            "oauthbearer.DefaultJwtRetriever",
-            "oauthbearer.ClientCredentialsJwtRetriever",
-            "oauthbearer.FileJwtRetriever",
-        ],
-    ),
-];
-
 /// librdkafka's names for keys of the Java client.
 const ALIASES: &[(&str, &str)] = &[
     ("sasl.mechanisms", MECHANISM),
@@ -118,30 +91,16 @@ const NEED_PROTOCOL: &[&str] = &[
     "ssl.truststore.location",
 ];
 
-/// What a client authenticates with.
-#[derive(Debug)]
-pub(crate) enum Login {
-    Plain { user: String, password: Secret },
-    Scram { mechanism: ScramMechanism, user: String, password: Secret },
-    OAuthBearer(Box<TokenRetriever>),
-}
-
-/// The validated TLS and SASL settings, with which connections are opened. The default is plaintext.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Security {
-    pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
-    pub(crate) login: Option<Arc<Login>>,
-}
-
 /// The security settings as the user has given them, before validation.
 #[derive(Debug, Clone, Default)]
-pub(super) struct SecuritySettings {
-    values: BTreeMap<&'static str, Secret>,
+pub(crate) struct SecuritySettings {
+    pub(super) values: BTreeMap<&'static str, Secret>,
     /// Security keys that this client does not implement.
     unsupported: Vec<String>,
     /// The protocols that `bootstrap.servers` names, as in `SSL://host:9093`.
     schemes: Vec<SecurityProtocol>,
-    pub(super) token_provider: Option<TokenProvider>,
+    #[cfg(feature = "security")]
+    pub(crate) token_provider: Option<minikafka_security::oauth::TokenProvider>,
 }
 
 impl SecuritySettings {
@@ -175,7 +134,7 @@ impl SecuritySettings {
     }
 
     /// The value of a key, unless it is missing or empty.
-    fn text(&self, key: &str) -> Option<&str> {
+    pub(super) fn text(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(Secret::expose).filter(|value| !value.is_empty())
     }
 
@@ -192,8 +151,8 @@ impl SecuritySettings {
         self.values.iter().find(|(_, value)| is_iam(value.expose())).map(|(key, _)| &**key)
     }
 
-    /// Validates the settings, and reads the key store and the trust store.
-    pub(super) fn load(&self, warnings: &mut Warnings) -> Result<Security, SetupError> {
+    /// Validates the settings without reading a file, and returns the protocol.
+    pub(super) fn check(&self, warnings: &mut Warnings) -> Result<SecurityProtocol, SetupError> {
         let protocol = self.protocol()?;
         self.check_supported(protocol)?;
 
@@ -202,16 +161,7 @@ impl SecuritySettings {
         for key in self.keys_needing_protocol().filter(|key| !is_used(key)) {
             warnings.add(format!("{key} has no effect with {PROTOCOL}={protocol}"));
         }
-
-        let lookup = |key: &str| self.values.get(key).map(|value| value.expose().to_owned());
-        let tls = if protocol.uses_tls() { Some(TlsSettings::load(&lookup)?.client_config()?) } else { None };
-        let login = if protocol.uses_sasl() { Some(self.login()?) } else { None };
-        if self.token_provider.is_some() && !matches!(login, Some(Login::OAuthBearer(_))) {
-            let problem =
-                "the token provider needs OAUTHBEARER, with security.protocol=SASL_SSL or SASL_PLAINTEXT";
-            return Err(SetupError::invalid(MECHANISM, problem));
-        }
-        Ok(Security { tls: tls.map(Arc::new), login: login.map(Arc::new) })
+        Ok(protocol)
     }
 
     /// Fails if a setting that matters under this protocol is not supported.
@@ -258,78 +208,5 @@ impl SecuritySettings {
             return Err(SetupError::invalid("bootstrap.servers", problem));
         }
         Ok(protocol)
-    }
-
-    /// Collects the SASL mechanism and its credentials. `sasl.username` and `sasl.password` take precedence
-    /// over the options of the JAAS module.
-    fn login(&self) -> Result<Login, SetupError> {
-        let missing =
-            || SetupError::missing(MECHANISM, "set it to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER");
-        let mechanism = Mechanism::parse(MECHANISM, self.text(MECHANISM).ok_or_else(missing)?)?;
-        self.check_classes(mechanism)?;
-
-        let module = self.login_module(mechanism)?;
-        let token_auth = module.as_ref().and_then(|module| module.option("tokenauth"));
-        if token_auth.is_some_and(|value| !value.matches(b"false")) {
-            return Err(SetupError::invalid(JAAS, "delegation tokens (tokenauth) are not supported"));
-        }
-
-        let get = |option: &str| {
-            let key = format!("sasl.{option}");
-            let value = self.text(&key).or_else(|| module.as_ref()?.option(option).map(Secret::expose));
-            value.ok_or_else(|| SetupError::missing(key, format!("set it, or the {option} option of {JAAS}")))
-        };
-        let user = get("username").map(str::to_owned);
-        let password = get("password").map(Secret::new);
-        Ok(match mechanism {
-            Mechanism::Plain => Login::Plain { user: user?, password: password? },
-            Mechanism::Scram(mechanism) => Login::Scram { mechanism, user: user?, password: password? },
-            Mechanism::OAuthBearer => {
-                let setting = |key: &str| self.text(key);
-                let retriever = match self.token_provider.clone() {
-                    Some(provider) => TokenRetriever::with_provider(provider, &setting, module.as_ref())?,
-                    None => TokenRetriever::load(&setting, module.as_ref())?,
-                };
-                Login::OAuthBearer(Box::new(retriever))
-            }
-        })
-    }
-
-    /// Returns the login module in `sasl.jaas.config`. If neither that key nor a user name or OAuth client id
-    /// is set, the module is read from the JAAS file that the environment names.
-    fn login_module(&self, mechanism: Mechanism) -> Result<Option<LoginModule>, SetupError> {
-        let (class, identity_key) = match mechanism {
-            Mechanism::Plain => ("PlainLoginModule", "sasl.username"),
-            Mechanism::Scram(_) => ("ScramLoginModule", "sasl.username"),
-            Mechanism::OAuthBearer => ("OAuthBearerLoginModule", CLIENT_ID),
-        };
-        let has_credentials = self.text(JAAS).or(self.text(identity_key)).is_some();
-
-        let from_file = match JaasFile::from_environment(&|name| std::env::var(name).ok()) {
-            Some(file) if !has_credentials => {
-                let module = file.module(&["KafkaClient"], class);
-                Some(module.or_else(|_| file.module(&["KafkaClient"], "LoginModule"))?)
-            }
-            _ => None,
-        };
-        self.text(JAAS).or(from_file.as_deref()).map(|text| LoginModule::parse(JAAS, text)).transpose()
-    }
-
-    /// Fails if the settings rely on a Java plugin for the credentials.
-    fn check_classes(&self, mechanism: Mechanism) -> Result<(), SetupError> {
-        for (key, classes) in OAUTH_CLASSES {
-            let Some(class) = self.text(key).map(str::trim) else { continue };
-            let is_supported = match mechanism {
-                Mechanism::OAuthBearer => classes.iter().any(|end| class.ends_with(end)),
-                // Other mechanisms never use the token retriever, so any class is harmless.
-                _ => *key == RETRIEVER,
-            };
-            if !is_supported {
-                let problem =
-                    format!("this security setting is not supported with the class {class:?}; remove it");
-                return Err(SetupError::invalid(key, problem));
-            }
-        }
-        Ok(())
     }
 }

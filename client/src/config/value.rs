@@ -25,11 +25,12 @@ impl Value for String {
     }
 }
 
+/// `true` or `false`, or one of librdkafka's short forms.
 impl Value for bool {
     fn parse(text: &str) -> Result<bool, String> {
         match text.to_ascii_lowercase().as_str() {
-            "true" => Ok(true),
-            "false" => Ok(false),
+            "true" | "t" | "1" => Ok(true),
+            "false" | "f" | "0" => Ok(false),
             _ => Err("expected true or false".to_owned()),
         }
     }
@@ -152,6 +153,7 @@ impl Acks {
 
 choice! {
     /// How batches are compressed.
+    #[non_exhaustive]
     pub enum Compression {
         /// No compression.
         None = "none",
@@ -201,6 +203,7 @@ impl IsolationLevel {
 
 choice! {
     /// Where a consumer resumes when its position is out of range.
+    #[non_exhaustive]
     pub enum OffsetReset {
         /// At the log start offset.
         Earliest = "earliest" | "smallest" | "beginning",
@@ -223,18 +226,22 @@ choice! {
 }
 
 choice! {
-    /// librdkafka's partitioners. Those that end in `Random` spread the records that have no key.
-    #[derive(Default)]
-    pub(crate) enum Partitioner {
+    /// librdkafka's partitioners. "Spread" records fill a batch for one partition, and then go to another.
+    #[non_exhaustive]
+    pub enum Partitioner {
+        /// Spreads all records.
         Random = "random",
+        /// Hashes the key with CRC-32.
         Consistent = "consistent",
-        /// The default of librdkafka.
+        /// Like `Consistent`, but spreads empty and null keys. The default of librdkafka.
         ConsistentRandom = "consistent_random",
+        /// Hashes the key with murmur2.
         Murmur2 = "murmur2",
-        /// The default of the Java client.
-        #[default]
+        /// Like `Murmur2`, but spreads null keys. The default of the Java client.
         Murmur2Random = "murmur2_random",
+        /// Hashes the key with FNV-1a.
         Fnv1a = "fnv1a",
+        /// Like `Fnv1a`, but spreads null keys.
         Fnv1aRandom = "fnv1a_random",
     }
 }

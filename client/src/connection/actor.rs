@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use minikafka_model::ErrorCode;
-use minikafka_security::Stream;
 use minikafka_wire::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use minikafka_wire::{ApiKey, Frame, Versions, decode_response, encode_request, peek_correlation_id};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -24,11 +23,12 @@ use tokio::time::Instant;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
-use super::connector::{Connector, read_start, rejection};
-use super::sasl::{self, RoundTrip};
+use super::connector::Connector;
+use super::secured::{Session, into_tcp, rejection};
+use super::socket::read_start;
 use super::throttle::{Request, Throttle};
 use super::versions::OfferedVersions;
-use crate::config::{Address, ClientConfig, Login};
+use crate::config::{Address, ClientConfig};
 use crate::error::{BrokerError, Error};
 
 /// The maximum number of pipelined requests. Further callers wait.
@@ -145,7 +145,7 @@ impl Connection {
         };
         connection.offered =
             connection.request_versions(config.request_timeout.min(config.connection_setup_timeout)).await?;
-        if connector.0.login.is_none() {
+        if !connector.protocol.uses_sasl() {
             connection.shared.first_request.get_or_init(|| *connection.next_correlation_id.get_mut());
         }
         Ok(connection)
@@ -391,26 +391,24 @@ impl Tasks {
             return Ok(());
         }
 
-        let (stream, renew_at) =
-            connector.open(&self.shared.address, config.connection_setup_timeout).await?;
-        let renewal = renew_at.zip(connector.0.login.clone());
-        match stream {
+        let (stream, session) =
+            connector.security.open(&self.shared.address, config.connection_setup_timeout).await?;
+        match into_tcp(stream) {
             // Unlike the halves of a TLS stream, these need no lock.
-            Stream::Plain(tcp) => self.spawn(tcp.into_split(), renewal),
-            tls @ Stream::Tls(_) => self.spawn(tokio::io::split(tls), renewal),
+            Ok(tcp) => self.spawn(tcp.into_split(), session),
+            Err(tls) => self.spawn(tokio::io::split(tls), session),
         }
         Ok(())
     }
 
-    /// Spawns both tasks on the halves of a socket. `renewal` says when, and with which login, the SASL
-    /// session must be renewed.
+    /// Spawns both tasks on the halves of a socket.
     fn spawn(
         self,
         (read, socket): (impl AsyncRead + Unpin + Send + 'static, impl AsyncWrite + Unpin + Send + 'static),
-        renewal: Option<(Instant, Arc<Login>)>,
+        session: Option<Session>,
     ) {
         let (pending, waiting) = mpsc::channel(MAX_PIPELINED);
-        tokio::spawn(run_writer(self.shared.clone(), Writer { socket, pending }, self.queue, renewal));
+        tokio::spawn(run_writer(self.shared.clone(), Writer { socket, pending }, self.queue, session));
         tokio::spawn(run_reader(self.shared, read, waiting, self.max_bytes));
     }
 }
@@ -447,11 +445,12 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     }
 }
 
-impl<W: AsyncWrite + Unpin> RoundTrip for Writer<W> {
+#[cfg(feature = "security")]
+impl<W: AsyncWrite + Unpin> super::sasl::RoundTrip for Writer<W> {
     async fn round_trip(&mut self, frame: Frame) -> io::Result<Bytes> {
         let (sender, receiver) = oneshot::channel();
         let response = ResponseSlot::Awaited(sender);
-        self.write([Outgoing { frame, correlation_id: sasl::CORRELATION_ID, response }]).await?;
+        self.write([Outgoing { frame, correlation_id: super::sasl::CORRELATION_ID, response }]).await?;
         receiver.await.map_err(io::Error::other)
     }
 }
@@ -461,16 +460,14 @@ async fn run_writer(
     shared: Arc<Shared>,
     mut writer: Writer<impl AsyncWrite + Unpin>,
     mut queue: mpsc::Receiver<Outgoing>,
-    mut renewal: Option<(Instant, Arc<Login>)>,
+    mut session: Option<Session>,
 ) {
     let work = async {
         let mut burst = Vec::with_capacity(WRITE_BURST);
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
             shared.throttle.wait_until_unthrottled_for(Duration::ZERO).await;
-            if let Some((_, login)) = renewal.take_if(|(due, _)| *due <= Instant::now()) {
-                let credential = sasl::credential(&login).await.map_err(io::Error::other)?;
-                let due = sasl::log_in(&mut writer, &login, &credential).await.map_err(io::Error::other)?;
-                renewal = due.map(|due| (due, login));
+            if let Some(due) = session.take_if(|session| session.is_due()) {
+                session = due.renew(&mut writer).await?;
             }
             writer.write(burst.drain(..)).await?;
         }

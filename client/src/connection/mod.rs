@@ -3,7 +3,10 @@
 mod actor;
 mod connector;
 mod pool;
+#[cfg(feature = "security")]
 mod sasl;
+#[cfg_attr(not(feature = "security"), path = "plaintext.rs")]
+mod secured;
 mod socket;
 mod throttle;
 mod versions;

@@ -14,7 +14,7 @@ use minikafka_wire::{Frame, Request, decode_response, encode_request};
 use tokio::time::Instant;
 
 use crate::config::Login;
-use crate::error::{BrokerError, NO_TOKEN};
+use crate::error::BrokerError;
 
 /// The correlation id of every SASL request.
 pub(super) const CORRELATION_ID: i32 = i32::MAX;
@@ -40,7 +40,7 @@ pub(super) enum LoginError {
 
 /// The client could not get an OAuth token to log in with.
 #[derive(Debug, thiserror::Error)]
-#[error("{NO_TOKEN} from {0}")]
+#[error("cannot get an OAuth token from {0}")]
 pub(super) struct NoToken(#[from] pub(super) EndpointError);
 
 /// Returns the secret to log in with: the password, or the first OAUTHBEARER message with a current token.
@@ -82,7 +82,7 @@ pub(super) async fn log_in(
             if !response.auth_bytes.is_empty() {
                 // A challenge means that the token was rejected. The broker sends its error code only after
                 // the client has acknowledged the challenge (RFC 7628).
-                tokens.expire().await;
+                tokens.expire();
                 send_token(channel, oauthbearer::SEPARATOR.to_owned()).await?;
                 return Err(SaslError::Malformed.into());
             }

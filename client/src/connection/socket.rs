@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use minikafka_security::{LookupBudget, ResolveError, Resolver};
+use minikafka_security::{LookupBudget, ResolveError, Resolver, is_tls_record};
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 
 use crate::config::Address;
+use crate::error::{ConnectFailure, Error};
 
 /// TCP keepalive time, which lets the kernel detect an unreachable peer on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
@@ -35,7 +37,12 @@ pub(super) async fn resolve_any(addresses: &[Address], limit: Duration) {
 
 /// Resolves the host and connects to it. `limit` applies to the look-up, and again to connecting. The error
 /// lists the failure for each address.
-pub(super) async fn open(address: &Address, limit: Duration) -> Result<TcpStream, String> {
+pub(super) async fn open(address: &Address, limit: Duration) -> Result<TcpStream, Error> {
+    let connected = resolve_and_connect(address, limit).await;
+    connected.map_err(|reason| Error::unreachable(address, ConnectFailure::Network, reason))
+}
+
+async fn resolve_and_connect(address: &Address, limit: Duration) -> Result<TcpStream, String> {
     let budget = LookupBudget { first: limit, refresh: REFRESH_TIMEOUT };
     let resolved = Resolver::system().resolve(&address.host, address.port, budget).await;
     let ips = resolved.map_err(|error| match error {
@@ -79,6 +86,21 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("protocol mismatch: the listener uses TLS; set security.protocol to SSL or SASL_SSL")]
+struct UnexpectedTls;
+
+/// Reads the first two bytes of a response, and fails if they start a TLS alert instead.
+pub(super) async fn read_start(from: &mut (impl AsyncRead + Unpin)) -> io::Result<[u8; 2]> {
+    let start = from.read_u16().await?.to_be_bytes();
+    if is_tls_record(&start) { Err(io::Error::other(UnexpectedTls)) } else { Ok(start) }
+}
+
+/// Returns the reason if an error of [`read_start`] means that the listener uses TLS and this client does not.
+pub(super) fn tls_mismatch(error: &io::Error) -> Option<String> {
+    error.get_ref()?.downcast_ref().map(UnexpectedTls::to_string)
 }
 
 #[cfg(test)]

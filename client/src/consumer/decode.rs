@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes};
 use minikafka_model::batch::{
     BatchHeader, DecompressError, Header, RecordFormatError, Records, TimestampType, split_batches,
 };
-use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMs};
+use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMs};
 
 use crate::error::Error;
 
@@ -27,15 +27,20 @@ pub(crate) type PartitionKey = (Arc<str>, PartitionIndex);
 /// Its key, value and headers share the memory of a whole fetch response. To keep one for long, copy it with
 /// [`Bytes::copy_from_slice`].
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConsumerRecord {
     /// The topic.
     pub topic: Arc<str>,
+    /// Tells a recreated topic from the deleted one of that name. `None` if the broker does not report ids.
+    pub topic_id: Option<TopicId>,
     /// The partition.
     pub partition: PartitionIndex,
     /// The offset.
     pub offset: Offset,
     /// The create time or log append time, depending on the topic's configuration.
     pub timestamp: WallMs,
+    /// Whether the producer or the broker set the timestamp.
+    pub timestamp_type: TimestampType,
     /// Epoch of the leader that appended it.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The key.
@@ -47,6 +52,22 @@ pub struct ConsumerRecord {
 }
 
 impl ConsumerRecord {
+    /// Creates an empty record, for a test of code that takes records. Assign the other fields afterwards.
+    pub fn new(topic: impl Into<Arc<str>>, partition: i32, offset: i64) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: topic.into(),
+            topic_id: None,
+            partition: PartitionIndex(partition),
+            offset: Offset(offset),
+            timestamp: WallMs(0),
+            timestamp_type: TimestampType::CreateTime,
+            leader_epoch: None,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        }
+    }
+
     /// Returns the value of the last header with this name, or `None` if there is none or its value is null.
     pub fn header(&self, name: &str) -> Option<&Bytes> {
         self.headers.iter().rev().find(|header| header.key == name)?.value.as_ref()
@@ -64,6 +85,7 @@ pub(super) struct Aborted {
 #[derive(Debug)]
 pub(super) struct Fetched {
     place: PartitionKey,
+    topic_id: Option<TopicId>,
     /// The bytes of all its batches.
     pub(super) size: usize,
     /// The batches that have not been opened yet.
@@ -126,6 +148,7 @@ impl Fetched {
     /// `None` if no complete batch reaches `from`, and an error if damage prevents any progress.
     pub(super) fn new(
         place: PartitionKey,
+        topic_id: Option<TopicId>,
         bytes: &Bytes,
         from: Offset,
         mut aborted: Vec<Aborted>,
@@ -169,6 +192,7 @@ impl Fetched {
         aborted.sort_by_key(|transaction| transaction.first);
         let fetched = Fetched {
             place,
+            topic_id,
             size: batches.iter().map(Bytes::len).sum(),
             batches,
             from,
@@ -206,9 +230,11 @@ impl Fetched {
                         let next = record.offset.next();
                         let record = ConsumerRecord {
                             topic: self.place.0.clone(),
+                            topic_id: self.topic_id,
                             partition: self.place.1,
                             offset: record.offset,
                             timestamp: WallMs(record.timestamp),
+                            timestamp_type: header.timestamp_type(),
                             leader_epoch: header.leader_epoch,
                             key: record.key,
                             value: record.value,
@@ -250,11 +276,6 @@ impl Fetched {
         // The batch could be opened, and the error was in one of its records.
         let (_, header) = self.current.take()?;
         Some(Reach::after(&header))
-    }
-
-    /// The timestamp type of the batch that is being read.
-    pub(super) fn timestamp_type(&self) -> Option<TimestampType> {
-        self.current.as_ref().map(|(_, header)| header.timestamp_type())
     }
 
     /// Verifies and decompresses a batch. Returns its header, and its records unless it is hidden or empty.
@@ -337,12 +358,13 @@ pub(super) fn require_whole_batch(place: &PartitionKey, bytes: &Bytes, from: Off
 /// the readable ones would otherwise reach the delivery limit without ever reaching the application.
 pub(crate) fn decode_all(
     place: PartitionKey,
+    topic_id: Option<TopicId>,
     bytes: &Bytes,
     check_crcs: bool,
-) -> (Vec<(ConsumerRecord, TimestampType)>, Vec<Error>) {
+) -> (Vec<ConsumerRecord>, Vec<Error>) {
     let mut records = Vec::new();
     let mut errors = Vec::new();
-    let mut fetched = match Fetched::new(place, bytes, Offset::ZERO, Vec::new(), check_crcs) {
+    let mut fetched = match Fetched::new(place, topic_id, bytes, Offset::ZERO, Vec::new(), check_crcs) {
         Ok(Some((fetched, _))) => fetched,
         Ok(None) => return (records, errors),
         Err(error) => return (records, vec![error]),
@@ -350,9 +372,7 @@ pub(crate) fn decode_all(
 
     loop {
         match fetched.step() {
-            Ok(Step::Record(record, _)) => {
-                records.extend(fetched.timestamp_type().map(|kind| (record, kind)));
-            }
+            Ok(Step::Record(record, _)) => records.push(record),
             Ok(Step::Passed(_)) => {}
             Ok(Step::End) => return (records, errors),
             Err(error) => {
@@ -430,7 +450,8 @@ mod tests {
     }
 
     fn decode(bytes: impl Into<Bytes>, from: i64) -> (Vec<(i64, String)>, Option<Reach>) {
-        let fetched = Fetched::new(place(), &bytes.into(), Offset(from), Vec::new(), true).expect("batches");
+        let fetched =
+            Fetched::new(place(), None, &bytes.into(), Offset(from), Vec::new(), true).expect("batches");
         let Some((mut fetched, reach)) = fetched else { return (Vec::new(), None) };
         let mut seen = Vec::new();
         loop {
@@ -471,7 +492,7 @@ mod tests {
         let mut bytes = batch(7, 0, &["abc"]);
         let last = bytes.len() - 2;
         bytes[last] ^= 1;
-        let fetched = Fetched::new(place(), &bytes.freeze(), Offset(7), Vec::new(), true);
+        let fetched = Fetched::new(place(), None, &bytes.freeze(), Offset(7), Vec::new(), true);
         let (mut fetched, _) = fetched.expect("whole").expect("one batch");
         let error = fetched.step().expect_err("damaged");
         assert!(matches!(error, Error::Corrupt { offset: 7, partition: 0, .. }), "{error}");
@@ -481,7 +502,7 @@ mod tests {
     fn old_message_formats_are_reported_once_and_skipped() {
         let message = |offset: i64| [&offset.to_be_bytes()[..], &14_i32.to_be_bytes(), &[0; 14]].concat();
         let bytes = [message(3), message(4), batch(5, 0, &["a"]).to_vec(), message(6)].concat();
-        let fetched = Fetched::new(place(), &bytes.into(), Offset(3), Vec::new(), true);
+        let fetched = Fetched::new(place(), None, &bytes.into(), Offset(3), Vec::new(), true);
         let (mut fetched, reach) = fetched.expect("readable").expect("not empty");
         assert_eq!(reach.next, Offset(6));
         assert!(matches!(fetched.step(), Err(Error::UnsupportedFormat { first: 3, last: 4, .. })));

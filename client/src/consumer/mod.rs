@@ -35,7 +35,6 @@ mod progress;
 mod response;
 mod revocations;
 mod table;
-mod topic_names;
 mod validate;
 
 #[cfg(test)]
@@ -47,21 +46,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::Stream;
-use minikafka_model::batch::TimestampType;
-use tokio_util::sync::{CancellationToken, DropGuard};
-
 pub use decode::ConsumerRecord;
 pub(crate) use decode::{PartitionKey, decode_all};
+use fetcher::Fetcher;
+use futures::Stream;
 pub use group_metadata::GroupMetadata;
 pub use position::Start;
 pub use positions::Positions;
 pub(crate) use table::{NextRecord, key_of};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::shared::Shared;
-use fetcher::Fetcher;
 
 /// Configures a [`Consumer`].
 ///
@@ -119,11 +116,6 @@ impl Consumer {
     /// Returns a handle to seek, pause and query positions while the stream is being read.
     pub fn positions(&self) -> Positions {
         self.positions.clone()
-    }
-
-    /// Whether the producer or the broker set the timestamp of the record that the last poll returned.
-    pub fn timestamp_type(&self) -> Option<TimestampType> {
-        self.positions.table().timestamp_type
     }
 
     /// Returns a snapshot of the metrics. Other tasks can take one from [`Consumer::positions`].

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Context;
 
-use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId};
+use minikafka_model::{BrokerId, Offset, TopicId};
 use tokio::time::Instant;
 
-use super::decode::PartitionKey;
+use super::decode::{ConsumerRecord, PartitionKey};
 use super::position::{Position, Start};
 use super::table::{NextRecord, Signals, Table, key_of};
 use crate::config::OffsetReset;
@@ -234,22 +234,12 @@ impl Positions {
 
     /// Marks a record as processed, and returns the partition's stored offset. Returns `None` for a stale
     /// record, such as one from before a seek backwards, a truncation or a recreation of the topic.
-    ///
-    /// `key` must hold the record's own `topic`, not a copy of the text, because the address of that `Arc`
-    /// identifies the topic id (see `topic_names.rs`).
-    pub(crate) fn store(
-        &self,
-        key: &PartitionKey,
-        offset: Offset,
-        epoch: Option<LeaderEpoch>,
-    ) -> Option<Commit> {
+    pub(crate) fn store(&self, record: &ConsumerRecord) -> Option<Commit> {
         let mut table = self.table();
-        let Table { partitions, topic_names, .. } = &mut *table;
-        let position = partitions.get_mut(key)?;
+        let position = table.partitions.get_mut(&(record.topic.clone(), record.partition))?;
 
-        let topic_id = topic_names.id_of(&key.0, position.fetch_at.topic_id);
-        let record =
-            LogPosition { topic_id, offset, leader_epoch: epoch }.in_topic(position.fetch_at.topic_id)?;
+        let &ConsumerRecord { topic_id, offset, leader_epoch, .. } = record;
+        let record = LogPosition { topic_id, offset, leader_epoch }.in_topic(position.fetch_at.topic_id)?;
         position.progress.store(record, position.next?.offset).cloned()
     }
 

@@ -44,10 +44,7 @@ impl ResponseHandler {
         }
 
         self.responses += 1;
-        for mut target in targets {
-            if let Some(id) = target.topic_id {
-                target.key.0 = table.topic_names.for_records(&target.key.0, id);
-            }
+        for target in targets {
             let Some(position) = table.responded(&target.key, target.generation, target.request) else {
                 continue;
             };
@@ -144,8 +141,14 @@ impl ResponseHandler {
         }
 
         let aborted = if is_read_committed { data.aborted } else { Vec::new() };
-        let fetched =
-            Fetched::new(target.key.clone(), &data.records, target.offset, aborted, config.check_crcs);
+        let fetched = Fetched::new(
+            target.key.clone(),
+            target.topic_id,
+            &data.records,
+            target.offset,
+            aborted,
+            config.check_crcs,
+        );
         let fetched = match fetched {
             Ok(None) if data.is_first => {
                 require_whole_batch(&target.key, &data.records, target.offset).map(|()| None)

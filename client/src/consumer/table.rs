@@ -9,14 +9,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use minikafka_model::TopicId;
-use minikafka_model::batch::TimestampType;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::decode::{ConsumerRecord, PartitionKey};
 use super::position::{Buffered, FetchEvent, Position, Start};
 use super::revocations::Revocations;
-use super::topic_names::TopicNames;
 use crate::coordinator::{Commit, TopicIds};
 use crate::error::Error;
 use crate::log_position::LogPosition;
@@ -38,7 +36,6 @@ pub(super) struct Signals {
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pub(super) partitions: BTreeMap<PartitionKey, Position>,
-    pub(super) topic_names: TopicNames,
     /// The topic ids under which the group has assigned the partitions (KIP-848). The consumer must not read
     /// a recreated topic of the same name, whose partitions may belong to other members.
     pub(super) assigned_topics: Arc<TopicIds>,
@@ -46,8 +43,6 @@ pub(super) struct Table {
     pub(super) revocations: Revocations,
     /// Whether each partition has its own stream. The consumer's stream then has only errors.
     pub(super) is_partitioned: bool,
-    /// The timestamp type of the last record of the consumer's stream.
-    pub(super) timestamp_type: Option<TimestampType>,
 
     /// The reading order: the partition of each buffered response, by the response's number. The stream drops
     /// the entries of a paused partition, and [`Table::schedule`] restores them.
@@ -177,7 +172,6 @@ impl Table {
             "a partition that has its own stream is not read by the consumer's stream"
         );
 
-        self.timestamp_type = None;
         if let Some(error) = self.errors.pop_front() {
             return Poll::Ready(Some(Err(error)));
         }
@@ -188,9 +182,6 @@ impl Table {
                 && position.buffer.front().is_some_and(|buffered| buffered.number == *oldest.key())
                 && let Some(item) = read(position, signals)
             {
-                if let Some(Buffered { event: FetchEvent::Records(fetched), .. }) = position.buffer.front() {
-                    self.timestamp_type = fetched.timestamp_type();
-                }
                 return Poll::Ready(Some(item));
             }
 

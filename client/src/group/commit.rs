@@ -122,8 +122,7 @@ impl Group {
 
     /// Marks a record and all before it as processed, and returns its partition's stored offset.
     pub(super) fn store(&self, record: &ConsumerRecord) -> Result<Commit, Error> {
-        let key = (record.topic.clone(), record.partition);
-        let stored = self.state().positions.store(&key, record.offset, record.leader_epoch);
+        let stored = self.state().positions.store(record);
         // A revocation may be waiting for this record.
         self.state().workers.finished.notify_waiters();
 

@@ -10,7 +10,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
-use minikafka_model::batch::TimestampType;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -164,11 +163,6 @@ pub struct GroupConsumer {
 }
 
 impl GroupConsumer {
-    /// Whether the producer or the broker set the timestamp of the record that the last poll returned.
-    pub fn timestamp_type(&self) -> Option<TimestampType> {
-        self.consumer.timestamp_type()
-    }
-
     /// Returns a snapshot of the metrics. Other tasks can take one from [`GroupConsumer::group`].
     pub fn metrics(&self) -> Metrics {
         self.consumer.metrics()
@@ -186,7 +180,7 @@ impl GroupConsumer {
     pub fn offset_store(&self) -> Result<OffsetStore, Error> {
         let state = self.group.state();
         require(
-            state.coordinator.shared.extras.manual_offset_store,
+            !state.coordinator.shared.config.enable_auto_offset_store,
             "offset_store() needs enable.auto.offset.store=false",
         )?;
         require(
@@ -201,9 +195,9 @@ impl GroupConsumer {
     /// Warns if `enable.auto.offset.store=false` is set, but the program has not called `offset_store`. Such
     /// a program would never commit, so the setting is ignored.
     fn warn_of_unused_store(&self) {
-        let extras = &self.group.state().coordinator.shared.extras;
-        if extras.manual_offset_store && !self.group.state().gate.stores_offsets() {
-            extras.warnings.report(
+        let shared = &self.group.state().coordinator.shared;
+        if !shared.config.enable_auto_offset_store && !self.group.state().gate.stores_offsets() {
+            shared.warnings.report(
                 "enable.auto.offset.store=false is ignored: this program does not call \
                  GroupConsumer::offset_store, so a record counts as processed when it reads the next",
             );

@@ -31,8 +31,7 @@ pub struct OffsetStore(pub(super) Group);
 
 impl OffsetStore {
     /// Marks a record as processed, **and all before it in its partition**. It sends no request, and never
-    /// lowers the stored offset. Pass the consumer's record or a clone. A record that you have built yourself
-    /// is assumed to belong to the current topic, even if the topic has been recreated.
+    /// lowers the stored offset.
     ///
     /// # Errors
     /// Returns [`Error::StaleRecord`] if the partition was revoked or rewound after the record was read. The

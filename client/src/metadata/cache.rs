@@ -21,7 +21,7 @@ use super::view::{Broker, ClusterView, LeaderHint};
 use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
 use crate::connection::{Connection, Connector, Lane, Pool, Request};
-use crate::error::{BrokerError, Error};
+use crate::error::{BrokerError, ConnectAttempt, ConnectFailure, Error};
 use crate::watch;
 
 /// How long to wait for one broker before trying another. A paused broker accepts connections but never
@@ -77,11 +77,11 @@ pub(crate) struct MetadataCache {
 }
 
 impl MetadataCache {
-    pub(crate) fn new(config: Arc<ClientConfig>, max_idle: Duration, pool: Arc<Pool>) -> Arc<MetadataCache> {
+    pub(crate) fn new(config: Arc<ClientConfig>, pool: Arc<Pool>) -> Arc<MetadataCache> {
         Arc::new(MetadataCache {
+            topics: Mutex::new(TrackedTopics::new(config.metadata_max_idle)),
             config,
             pool,
-            topics: Mutex::new(TrackedTopics::new(max_idle)),
             keeps_idle_topics: Once::new(),
             refresh_wanted: Notify::new(),
             state: watch::Sender::new(CacheState::default()),
@@ -523,14 +523,17 @@ fn no_connection(failures: Vec<(Address, Option<Error>)>) -> Error {
     for (address, failure) in failures {
         let reason = match failure {
             Some(error @ Error::Authentication { .. }) => return error,
-            Some(Error::Unreachable { mut attempts }) if attempts.len() == 1 => attempts.remove(0).1,
+            Some(Error::Unreachable { attempts: failed }) => {
+                attempts.extend(failed);
+                continue;
+            }
             Some(error) => error.to_string(),
             None => match Resolver::system().problem(&address.host) {
                 Some(problem) => problem.to_string(),
                 None => format!("no answer within {} ms", ATTEMPT_TIMEOUT.as_millis()),
             },
         };
-        attempts.push((address, reason));
+        attempts.push(ConnectAttempt { address, cause: ConnectFailure::Network, reason });
     }
     Error::Unreachable { attempts }
 }

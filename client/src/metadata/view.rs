@@ -9,6 +9,7 @@ use crate::config::Address;
 
 /// A broker that is not fenced.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Broker {
     /// The broker id.
     pub id: BrokerId,
@@ -19,7 +20,8 @@ pub struct Broker {
 }
 
 /// The metadata of a partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PartitionView {
     /// The partition index.
     pub index: PartitionIndex,
@@ -36,7 +38,8 @@ pub struct PartitionView {
 }
 
 /// The metadata of a topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopicView {
     /// The topic name.
     pub name: String,
@@ -52,6 +55,7 @@ pub struct TopicView {
 
 /// The metadata of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterView {
     /// The cluster id.
     pub cluster_id: Option<String>,

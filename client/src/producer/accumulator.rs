@@ -54,6 +54,7 @@ impl Identity {
 
 /// How many records were delivered, and how many were not.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CloseReport {
     /// Records that are stored (with acks=0: that were sent).
     pub delivered: u64,

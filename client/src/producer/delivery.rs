@@ -12,6 +12,7 @@ use super::failure::{Attempt, History, InvalidRecords, ProduceError};
 
 /// Where a record was stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Stored {
     /// The topic.
     pub topic: Arc<str>,

@@ -32,18 +32,24 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use accumulator::Accumulator;
+pub use accumulator::CloseReport;
+pub use delivery::{Delivery, Stored};
+use durability::DurabilityCache;
+pub use enqueue_error::EnqueueError;
+pub use failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
+use memory::Reserved;
 use minikafka_model::{PartitionIndex, WallMs};
+pub use partitioner::{murmur2, partition_of_key};
+use rules::Rules;
+pub use send_error::{SendError, SendFailure};
+use send_queue::{Place, SendQueue};
+use sender::Sender;
+use state::ProducerState;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::coop;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
-
-pub use accumulator::CloseReport;
-pub use delivery::{Delivery, Stored};
-pub use enqueue_error::EnqueueError;
-pub use failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
-pub use partitioner::{murmur2, partition_of_key};
-pub use send_error::{SendError, SendFailure};
 
 use crate::config::Acks;
 use crate::deadline::{call_started, one_call};
@@ -51,13 +57,6 @@ use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION, TopicView, is
 use crate::metrics::Metrics;
 pub use crate::record::Record;
 use crate::shared::{Shared, known_topic};
-use accumulator::Accumulator;
-use durability::DurabilityCache;
-use memory::Reserved;
-use rules::Rules;
-use send_queue::{Place, SendQueue};
-use sender::Sender;
-use state::ProducerState;
 
 /// Writes records to topics. Clones share the same buffer and connections.
 ///
@@ -393,7 +392,7 @@ impl Producer {
             };
         }
 
-        let Shared { config, extras, custom_partitioner, .. } = &*self.core.shared;
+        let Shared { config, custom_partitioner, .. } = &*self.core.shared;
         let failed = |problem| EnqueueError::Partitioner { topic: topic.name.clone(), problem };
         if let Some(custom) = custom_partitioner
             && let Some(partition) = custom.choose(record, topic).map_err(failed)?
@@ -402,7 +401,7 @@ impl Producer {
         }
 
         let key = if config.partitioner_ignore_keys { None } else { record.key.as_deref() };
-        Ok(extras.partitioner.choose(key, i32::try_from(count).unwrap_or(i32::MAX)))
+        Ok(config.partitioner.choose(key, i32::try_from(count).unwrap_or(i32::MAX)))
     }
 }
 

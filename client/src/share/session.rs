@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use minikafka_model::batch::TimestampType;
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Uuid};
 use minikafka_wire::share_acknowledge::{AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest};
 use minikafka_wire::share_fetch::{
@@ -57,8 +56,6 @@ pub enum AcknowledgeType {
 pub struct ShareRecord {
     /// The record.
     pub record: ConsumerRecord,
-    /// Whether the producer or the broker set its timestamp.
-    pub timestamp_type: TimestampType,
     /// How often it has been delivered to the group, including this time.
     pub delivery_count: i16,
     /// When the fetch that acquired it was sent.
@@ -254,8 +251,12 @@ impl Session {
             }
 
             let partition = (self.topic_name(topic_id).into(), PartitionIndex(response.partition_index));
-            let (decoded, unreadable) =
-                decode_all(partition, &response.records.into_bytes(), self.link.shared.config.check_crcs);
+            let (decoded, unreadable) = decode_all(
+                partition,
+                Some(minikafka_model::TopicId(topic_id)),
+                &response.records.into_bytes(),
+                self.link.shared.config.check_crcs,
+            );
             // Unreadable records are released, so that they reach the delivery limit.
             let without_record = if unreadable.is_empty() { GAP } else { AcknowledgeType::Release as i8 };
             errors.extend(unreadable);
@@ -263,16 +264,13 @@ impl Session {
             let mut decoded = decoded.into_iter().peekable();
             for range in response.acquired_records {
                 let mut types = Vec::new();
-                while let Some((record, timestamp_type)) =
-                    decoded.next_if(|(record, _)| record.offset.0 <= range.last_offset)
-                {
+                while let Some(record) = decoded.next_if(|record| record.offset.0 <= range.last_offset) {
                     // Skip a record before the range: it is in a fetched batch, but was not acquired.
                     let Ok(index) = usize::try_from(record.offset.0 - range.first_offset) else { continue };
                     types.resize(index, without_record);
                     types.push(UNDECIDED);
                     records.push(ShareRecord {
                         record,
-                        timestamp_type,
                         delivery_count: range.delivery_count,
                         requested,
                         locked_until,

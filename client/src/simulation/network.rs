@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::world::Sim;
 use super::{millis, requests};
-use crate::{Address, Error};
+use crate::{Address, ConnectFailure, Error};
 
 thread_local! {
     /// The run on this thread. The other tests have none, and use real sockets.
@@ -66,8 +66,7 @@ pub(crate) fn connect(address: &Address, client: &str) -> Option<Result<DuplexSt
     let sim = CURRENT.with_borrow(Clone::clone)?;
     let mut world = sim.lock();
     if world.down_until > Instant::now() || world.crashed.contains(client) {
-        let attempts = vec![(address.clone(), "connection refused".to_owned())];
-        return Some(Err(Error::Unreachable { attempts }));
+        return Some(Err(Error::unreachable(address, ConnectFailure::Network, "connection refused")));
     }
 
     let link = Arc::new(Link {

@@ -4,4 +4,4 @@ mod error;
 mod producer;
 
 pub use error::{AbortCause, TransactionError};
-pub use producer::TransactionalProducer;
+pub use producer::{SentRecord, TransactionalProducer};

@@ -77,6 +77,19 @@ pub struct TransactionalProducer {
     abort_flush_deadline: Option<Instant>,
 }
 
+/// A record in an open transaction. Await it for the record's offset, or drop it: the commit reports a failure.
+#[derive(Debug)]
+pub struct SentRecord(Delivery);
+
+impl IntoFuture for SentRecord {
+    type Output = <Delivery as Future>::Output;
+    type IntoFuture = Delivery;
+
+    fn into_future(self) -> Delivery {
+        self.0
+    }
+}
+
 impl TransactionalProducer {
     pub(crate) async fn start(shared: &Arc<Shared>) -> Result<TransactionalProducer, TransactionError> {
         let config = &shared.config;
@@ -120,22 +133,14 @@ impl TransactionalProducer {
     ///
     /// # Errors
     /// Fails if no transaction is open, an earlier record has failed, or this record cannot be queued.
-    pub async fn send(&mut self, record: Record) -> Result<(), TransactionError> {
-        self.send_with_delivery(record).await.map(drop)
-    }
-
-    /// Like [`send`](Self::send), and returns a future for the record's offset.
-    ///
-    /// # Errors
-    /// As [`send`](Self::send).
-    pub async fn send_with_delivery(&mut self, record: Record) -> Result<Delivery, TransactionError> {
+    pub async fn send(&mut self, record: Record) -> Result<SentRecord, TransactionError> {
         self.start_call()?;
         let result = if self.session.protocol == TransactionProtocol::V1 {
             one_call(self.add_partition_and_send(record)).await
         } else {
             self.producer.send(record).await.map_err(AbortCause::from)
         };
-        self.finish_call(result)
+        self.finish_call(result).map(SentRecord)
     }
 
     /// Sends a record under V1, where the client must add each partition to the transaction before its first

@@ -38,7 +38,6 @@ mod config_rules;
 mod control;
 mod cordon;
 mod create_partitions;
-mod deprecated;
 mod draft;
 mod duplicates;
 mod elect_leaders;
@@ -101,5 +100,3 @@ pub use rng::SeededRng;
 pub use seeded::{Faults, SeededBug};
 pub use topic_create::MAX_PARTITIONS_PER_REQUEST;
 pub use topic_name::{MAX_TOPIC_NAME, check_topic_name};
-
-pub use deprecated::*;

@@ -30,10 +30,4 @@ pub enum SeededBug {
 impl SeededBug {
     /// All seeded bugs.
     pub const ALL: &[Self] = Self::VARIANTS;
-
-    /// Whether this is the selected bug. Always false without the `seeded-bugs` feature.
-    #[deprecated(note = "use `minikafka_model::seeded_bug!`")]
-    pub fn is(self, selected: Option<SeededBug>) -> bool {
-        cfg!(feature = "seeded-bugs") && selected == Some(self)
-    }
 }

@@ -23,7 +23,6 @@ mod client_activity;
 mod client_problems;
 mod clients;
 mod delay;
-mod deprecated;
 mod diagnose;
 mod disk_evidence;
 mod election;
@@ -110,8 +109,6 @@ pub use time::Elapsed;
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::{SLOW_APPEND_MS, some_names};
 pub use worst_partition::{representative_partitions, severity, troubled_partitions};
-
-pub use deprecated::*;
 
 /// The client id of the `explain` command's own requests. Operators see it in their logs, and can give it a
 /// quota.

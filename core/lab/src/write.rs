@@ -66,11 +66,6 @@ impl ProducerConfig {
         partitions * 1000 / self.per_second.max(1)
     }
 
-    #[deprecated(note = "renamed to `query`")]
-    pub fn question(&self) -> PartitionQuery {
-        self.query()
-    }
-
     /// Describes this producer's next write to `explain`.
     pub fn query(&self) -> PartitionQuery {
         let acks = match self.acks {

@@ -7,6 +7,7 @@ macro_rules! error_codes {
         /// A Kafka error code. `None` is success.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
+        #[non_exhaustive]
         pub enum ErrorCode { $($variant = $code,)* }
 
         impl ErrorCode {

@@ -36,6 +36,7 @@ number!(
 );
 number!(
     /// Index of a partition within its topic, from 0.
+    #[derive(Default)]
     PartitionIndex(i32)
 );
 number!(

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use minikafka_model::{MetadataOffset, Term};
 
-use crate::{Entry, VoterSet};
+use crate::Entry;
 
 /// The log or a snapshot could not be read. Raft halts, because a voter cannot work without its log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,12 +53,4 @@ pub struct SnapshotInfo {
     pub size: u64,
     /// The voter set as of `end`, with its offset.
     pub voters: crate::VotersAt,
-}
-
-impl SnapshotInfo {
-    /// The voter set in the snapshot.
-    #[deprecated(note = "read the field `voters.voters`")]
-    pub fn voter_set(&self) -> &VoterSet {
-        &self.voters.voters
-    }
 }

@@ -49,13 +49,8 @@ pub enum ConsumerFetchResult {
 }
 
 impl Replica {
-    /// Plans one partition of a `read_uncommitted` consumer's fetch.
-    pub fn consumer_fetch(&self, fetch: &ConsumerFetch) -> ConsumerFetchResult {
-        self.consumer_fetch_with(fetch, Isolation::ReadUncommitted)
-    }
-
     /// Plans a consumer's fetch on a leader or, if the request allows it, on a follower.
-    pub fn consumer_fetch_with(&self, fetch: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
+    pub fn consumer_fetch(&self, fetch: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
         let replica = match self.readable_state(fetch.leader_epoch, fetch.follower_may_serve) {
             Ok(replica) => replica,
             Err(error) => return ConsumerFetchResult::Refused(error),

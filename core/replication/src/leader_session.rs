@@ -690,12 +690,6 @@ impl LeaderSession {
         self.entries.get(&partition).is_some_and(|entry| entry.in_flight.contains(&end))
     }
 
-    /// Whether [`LeaderSession::next_turn`] has a partition to serve.
-    #[deprecated(note = "call `next_turn`, which returns `None` if there is none")]
-    pub fn has_turns(&self) -> bool {
-        !self.requests.is_empty() && !self.order.is_empty()
-    }
-
     /// When the waiting request expires or a delayed high watermark is due, whichever is first.
     pub fn deadline(&self) -> Option<Mono> {
         let request = self.requests.front()?;

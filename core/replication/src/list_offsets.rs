@@ -65,16 +65,6 @@ impl Replica {
         leader_epoch: Option<LeaderEpoch>,
         spec: OffsetSpec,
         any_role: bool,
-    ) -> ListOffsetsResult {
-        self.list_offsets_with(leader_epoch, spec, any_role, Isolation::ReadUncommitted)
-    }
-
-    /// Like [`Replica::list_offsets`], at an isolation level.
-    pub fn list_offsets_with(
-        &self,
-        leader_epoch: Option<LeaderEpoch>,
-        spec: OffsetSpec,
-        any_role: bool,
         isolation: Isolation,
     ) -> ListOffsetsResult {
         let replica = match self.readable_state(leader_epoch, any_role) {

@@ -90,15 +90,6 @@ impl ReadPlan {
         }
     }
 
-    /// Performs the read. Returns no batches if the log was truncated or deleted, or its start offset moved,
-    /// since planning; the caller then retries.
-    ///
-    /// # Errors
-    /// An I/O error or corrupt data.
-    pub fn run(self) -> Result<ReadBatches, LogError> {
-        self.run_with(Isolation::ReadUncommitted, None).map(|(read, _)| read)
-    }
-
     /// Like [`ReadPlan::run`], but reads only a piece of a follower's range: at most `piece_bytes`, or one
     /// larger batch. Also returns the plan for the rest, if the plan's limit allows more. The memory of a
     /// read therefore depends on `piece_bytes`, however high that limit is.
@@ -106,15 +97,16 @@ impl ReadPlan {
     /// # Errors
     /// An I/O error or corrupt data.
     pub fn run_piece(self, piece_bytes: usize) -> Result<(ReadBatches, Option<ReadPlan>), LogError> {
+        let read = |plan| ReadPlan(plan).run(Isolation::ReadUncommitted, None).map(|(read, _)| read);
         let (reader, from, upto, limit) = match self.0 {
             Plan::Log { reader, from, upto, limit } if limit.max_bytes > piece_bytes => {
                 (reader, from, upto, limit)
             }
-            small => return Ok((ReadPlan(small).run()?, None)),
+            small => return Ok((read(small)?, None)),
         };
 
         let piece_limit = ReadLimit { max_bytes: piece_bytes, at_least_one: true };
-        let piece = ReadPlan(Plan::Log { reader: reader.clone(), from, upto, limit: piece_limit }).run()?;
+        let piece = read(Plan::Log { reader: reader.clone(), from, upto, limit: piece_limit })?;
         // The piece always has its first batch, which the plan's own limit may not allow.
         if piece.size() > limit.max_bytes && !limit.at_least_one {
             return Ok((ReadBatches::default(), None));
@@ -131,19 +123,13 @@ impl ReadPlan {
         Ok((piece, rest))
     }
 
-    /// Like [`ReadPlan::run`], and also returns the aborted transactions among the batches.
+    /// Performs the read. Returns no batches if the log was truncated or deleted, or its start offset moved, since
+    /// planning; the caller then retries. Under `read_committed`, it also returns the aborted transactions among
+    /// the batches. With a cache, consumers at the log end share their reads.
     ///
     /// # Errors
     /// An I/O error or corrupt data.
-    pub fn run_committed(self) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
-        self.run_with(Isolation::ReadCommitted, None)
-    }
-
-    /// Runs the plan for either isolation level. With a cache, consumers at the log end share their reads.
-    ///
-    /// # Errors
-    /// An I/O error or corrupt data.
-    pub fn run_with(
+    pub fn run(
         self,
         isolation: Isolation,
         cache: Option<&TailCache>,
@@ -289,7 +275,7 @@ mod tests {
     fn fetch(log: &Log, from: i64, max_bytes: usize) -> Result<i64, LogError> {
         let limit = ReadLimit { max_bytes, at_least_one: true };
         let plan = Plan::Log { reader: log.reader(), from: Offset(from), upto: log.end_offset(), limit };
-        let read = ReadPlan(plan).run()?;
+        let (read, _) = ReadPlan(plan).run(Isolation::ReadUncommitted, None)?;
         let end = read.end.unwrap().0;
         assert_eq!(read.size(), (end - from) as usize * BATCH_BYTES);
         assert_eq!(read.last_epoch, Some(LeaderEpoch(end as i32 - 1)));
@@ -329,7 +315,11 @@ mod tests {
                     batches.extend(piece.batches);
                     next = rest;
                 }
-                assert_eq!(batches, plan().run().unwrap().batches, "{limit:?} in pieces of {piece_bytes}");
+                assert_eq!(
+                    batches,
+                    plan().run(Isolation::ReadUncommitted, None).unwrap().0.batches,
+                    "{limit:?} in pieces of {piece_bytes}"
+                );
             }
         }
     }

@@ -74,22 +74,6 @@ impl Replica {
         };
         leader.isr.is_alone() && now.since(leader.seeking_successor_since) >= wait
     }
-
-    /// Lets a leader in a former directory give up on the followers that do not report within
-    /// `FOLLOWER_WAIT`. It still yields to a follower that does report, so no more is lost than necessary.
-    #[deprecated(note = "a leader that accepts a loss limits its wait by itself")]
-    pub fn limit_wait_for_followers(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        self.run_as_leader(out, |leader, replica, _| {
-            if let Some(damage) = &mut replica.damage
-                && damage.severity == Severity::Superseded
-            {
-                damage.severity = Severity::Outdated;
-                leader.seeking_successor_since = now;
-                // A follower that has reported the newest log may be among those that are gone.
-                leader.reported_ends.clear();
-            }
-        });
-    }
 }
 
 impl ReplicaState {

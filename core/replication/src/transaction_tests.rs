@@ -210,15 +210,17 @@ fn read_committed_waits_for_the_marker_to_be_replicated() {
             follower_may_serve: true,
             limit,
         };
-        match it.0.consumer_fetch_with(&fetch, Isolation::ReadCommitted) {
-            ConsumerFetchResult::Read { plan, .. } => Some(plan.run_committed().unwrap().1.len()),
+        match it.0.consumer_fetch(&fetch, Isolation::ReadCommitted) {
+            ConsumerFetchResult::Read { plan, .. } => {
+                Some(plan.run(Isolation::ReadCommitted, None).unwrap().1.len())
+            }
             _ => None,
         }
     };
     it.verified(stamp(0, 0), V1);
     it.elect(1, &[1, 2]);
     it.mark(abort(0), V1);
-    let list = |spec| it.0.list_offsets_with(None, spec, false, Isolation::ReadCommitted);
+    let list = |spec| it.0.list_offsets(None, spec, false, Isolation::ReadCommitted);
     assert!(matches!(list(OffsetSpec::Latest), ListOffsetsResult::At { offset: Offset(0), .. }));
     let ListOffsetsResult::Lookup(by_time) = list(OffsetSpec::AtOrAfter(NOW.wall)) else {
         panic!("no lookup")

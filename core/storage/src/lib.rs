@@ -28,7 +28,6 @@ compile_error!("the feature `seeded-bugs` plants faults and is refused in releas
 mod aborted;
 mod checkpoint;
 mod config;
-mod deprecated;
 mod directory;
 mod disk;
 pub mod dump;
@@ -71,5 +70,3 @@ pub use producer::{
 pub use reserve::{LOG_RESERVE_FILE, METADATA_RESERVE_FILE, Reserve, Shortage};
 pub use segment::tail::{PreparedSegment, SegmentPreparation};
 pub use sim_disk::{SimDisk, SimFault, SimOp, Unsynced};
-
-pub use deprecated::*;

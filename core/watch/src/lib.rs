@@ -15,19 +15,18 @@ mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use failover::majority;
+pub use log_page::{LogPage, LogRange, TransactionOutcome};
 use minikafka_explain::{
     AddressFault, FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics,
 };
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
 use minikafka_model::config::keys::topic::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
-use minikafka_model::config::{Given, Resolved, Source, TopicKey, resolve};
+use minikafka_model::config::{Resolved, TopicKey};
 use minikafka_model::group::GroupSummary;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-
-pub use failover::majority;
-pub use log_page::{LogPage, LogRange, TransactionOutcome};
 pub use stop::{
     LeaseRequest, Risk, RiskKind, StopAnnouncement, StopError, StopLeases, StopQuery, StopVerdict,
     safe_to_stop,
@@ -61,11 +60,6 @@ pub struct WatchRequest {
 }
 
 impl WatchRequest {
-    #[deprecated(note = "renamed to `evaluate`")]
-    pub fn answers<T>(&self, response: impl Fn(&PartitionQuery) -> Option<T>) -> BTreeMap<String, T> {
-        self.evaluate(response)
-    }
-
     /// Calls `response` for each of the first [`MAX_WATCHED`] watched partitions, and collects the results by
     /// [`partition_key`].
     pub fn evaluate<T>(&self, response: impl Fn(&PartitionQuery) -> Option<T>) -> BTreeMap<String, T> {
@@ -296,19 +290,6 @@ pub struct Partition {
 }
 
 impl Metadata {
-    #[deprecated(note = "use `summarize`")]
-    pub fn newer_than<'a>(
-        known: Option<i64>,
-        image: &'a Image,
-        configured: impl Fn(&str) -> Option<&'a str>,
-    ) -> Option<Self> {
-        let given = [MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE].into_iter().filter_map(|key| {
-            let value = configured(key.name())?.to_owned();
-            Some(Given { key: key.name().to_owned(), value, source: Source::CommandLine })
-        });
-        Self::summarize(known, image, &resolve(given).resolved)
-    }
-
     /// Summarizes `image` if it is newer than the metadata offset `known`, which the poller already has.
     /// `node` is the configuration of the reporting node, which supplies the topic defaults.
     pub fn summarize(known: Option<i64>, image: &Image, node: &Resolved) -> Option<Self> {

@@ -68,31 +68,18 @@ pub(crate) trait MessageVisitor {
     fn visit<T: Codec>(self) -> Self::Output;
 }
 
-/// Generates [`ApiKey`], [`KafkaApi`], [`APIS`] and the trait implementations from the table below.
+/// Generates [`ApiKey`], [`APIS`] and the trait implementations from the table below.
 macro_rules! apis {
     ($($name:ident = $code:literal, $min:literal - $max:literal, flexible($($flexible:tt)*), $served:ident
         $(advertised $advertised:literal)?, $module:ident :: $request:ident => $response:ident;)*) => {
-        /// An API known to this codec.
+        /// An API of the Kafka protocol.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
         #[repr(i16)]
         pub enum ApiKey {$(
             #[doc = concat!("Key ", stringify!($code), ".")]
             $name = $code,
         )*}
-
-        /// An API of the Kafka protocol. Later releases add variants.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
-        pub enum KafkaApi {$(
-            #[doc = concat!("Key ", stringify!($code), ".")]
-            $name,
-        )*}
-
-        impl From<KafkaApi> for ApiKey {
-            fn from(api: KafkaApi) -> ApiKey {
-                match api { $(KafkaApi::$name => ApiKey::$name,)* }
-            }
-        }
 
         /// Every API, in the order of the keys.
         pub const APIS: &[Api] = &[$(Api {

@@ -26,13 +26,12 @@ mod message;
 mod messages;
 mod reader;
 mod records;
-mod released;
 pub mod seed;
 pub mod table;
 mod versions;
 mod writer;
 
-pub use api::{APIS, Api, ApiKey, Direction, KafkaApi, Request, Response};
+pub use api::{APIS, Api, ApiKey, Direction, Request, Response};
 pub use codec::Float64;
 pub use error::{Problem, WireError};
 pub use frame::Frame;
@@ -63,6 +62,5 @@ pub use messages::{
 };
 pub use reader::{MEMORY_FLOOR, MEMORY_PER_BYTE, Reader};
 pub use records::Records;
-pub use released::ReleasedApiKey;
 pub use versions::Versions;
 pub use writer::{INLINE_RECORDS, Writer};

@@ -103,7 +103,6 @@ pub struct RegisterBrokerResponse {
     #[prost(int64, tag = "2")]
     pub broker_epoch: i64,
 }
-#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {
     #[prost(message, optional, tag = "1")]

@@ -63,11 +63,6 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
         EventRing { kept: Mutex::new(kept), capacity: capacity.max(1), order }
     }
 
-    #[deprecated(note = "renamed to `emit`")]
-    pub fn tell(&self, time: WallMs, event: E) {
-        self.emit(time, event);
-    }
-
     /// Records and logs an event.
     pub fn emit(&self, time: WallMs, event: E) {
         let text = event.to_string();

@@ -99,6 +99,7 @@ fn spec(kind: FaultKind, action: Action) -> FaultSpec {
         direction: Direction::Out,
         action,
         delay_ms: u64::try_from(DELAY.as_millis()).unwrap_or(u64::MAX),
+        bytes_per_s: None,
         for_ms: 60_000,
     }
 }

@@ -85,6 +85,10 @@ pub struct FaultSpec {
     /// The delay in milliseconds, for `delay` and `slow`.
     #[serde(default)]
     pub delay_ms: u64,
+    /// Limits replication to this rate in each direction, for `delay`, whose `delay_ms` may then be 0. All streams
+    /// that the fault affects share the rate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_per_s: Option<u64>,
     /// How long the fault lasts, in milliseconds; at most an hour.
     pub for_ms: u64,
 }
@@ -98,6 +102,17 @@ const CONTROLLERS: &str = "controllers";
 /// The id in a peer of the form `controller-ID`.
 fn named_controller(spec: &FaultSpec) -> Option<i32> {
     spec.peer.strip_prefix("controller-")?.parse().ok()
+}
+
+/// The bandwidth limit that a fault asks for.
+fn link_rate(spec: &FaultSpec) -> Result<Option<LinkRate>, &'static str> {
+    let Some(bytes_per_s) = spec.bytes_per_s else { return Ok(None) };
+    if (spec.kind, spec.action) != (FaultKind::Replication, Action::Delay) {
+        return Err("only the kind replication with the action delay takes bytes_per_s");
+    }
+    let bytes_per_s = NonZeroU64::new(bytes_per_s)
+        .ok_or("bytes_per_s must be at least 1; to block a link, use the action hold")?;
+    Ok(Some(LinkRate::new(bytes_per_s)))
 }
 
 /// The other side of a message.
@@ -119,7 +134,7 @@ pub struct Fault {
     pub id: u64,
     /// The fault's definition.
     pub spec: FaultSpec,
-    /// The bandwidth limit, for a fault from [`Faults::set_with_rate`].
+    /// The state of the bandwidth limit, if the fault has one.
     rate: Option<LinkRate>,
     /// When the fault expires.
     until: Instant,
@@ -143,9 +158,6 @@ pub struct ListedFault {
     /// The fault's definition.
     #[serde(flatten)]
     pub spec: FaultSpec,
-    /// The limit of a slow link in each direction.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub bytes_per_s: Option<u64>,
     /// Milliseconds until the fault expires.
     pub expires_in_ms: u64,
     /// The number of messages, appends or fetch rounds affected so far.
@@ -220,28 +232,10 @@ impl Faults {
     /// # Errors
     /// The definition is invalid, or too many faults are active.
     pub fn set(&self, spec: FaultSpec) -> Result<u64, String> {
-        if matches!(spec.action, Action::Delay | Action::Slow) && spec.delay_ms == 0 {
+        let rate = link_rate(&spec)?;
+        if matches!(spec.action, Action::Delay | Action::Slow) && spec.delay_ms == 0 && rate.is_none() {
             return Err("delay_ms is missing".to_owned());
         }
-        self.add(spec, None)
-    }
-
-    /// Activates a fault that delays replication and limits it to `bytes_per_s` in each direction. All
-    /// streams that the fault affects share that rate. The delay may be 0. Returns the fault's id.
-    ///
-    /// # Errors
-    /// As for [`Faults::set`], or the fault is of another kind.
-    pub fn set_with_rate(&self, spec: FaultSpec, bytes_per_s: u64) -> Result<u64, String> {
-        if (spec.kind, spec.action) != (FaultKind::Replication, Action::Delay) {
-            return Err("only the kind replication with the action delay takes bytes_per_s".to_owned());
-        }
-        let bytes_per_s = NonZeroU64::new(bytes_per_s)
-            .ok_or("bytes_per_s must be at least 1; to block a link, use the action hold")?;
-        self.add(spec, Some(LinkRate::new(bytes_per_s)))
-    }
-
-    /// Validates a fault and adds it to the table.
-    fn add(&self, spec: FaultSpec, rate: Option<LinkRate>) -> Result<u64, String> {
         let is_valid_action = match spec.kind {
             FaultKind::Fetching => spec.action == Action::Stop,
             FaultKind::Disk => matches!(spec.action, Action::Slow | Action::Hold),
@@ -320,7 +314,6 @@ impl Faults {
         let listed = |fault: &Fault| ListedFault {
             id: fault.id,
             spec: fault.spec.clone(),
-            bytes_per_s: fault.rate.as_ref().map(LinkRate::bytes_per_s),
             expires_in_ms: fault.until.saturating_duration_since(now).as_millis() as u64,
             bitten: fault.hit_count,
         };
@@ -544,6 +537,7 @@ mod tests {
             direction: Direction::Out,
             action,
             delay_ms: 30,
+            bytes_per_s: None,
             for_ms: 60_000,
         }
     }
@@ -585,7 +579,7 @@ mod tests {
         let faults = Faults::new();
         let link = FaultSpec { direction: Direction::Both, ..spec(FaultKind::Replication, Action::Delay) };
         for rate in [1000, 5000] {
-            faults.set_with_rate(FaultSpec { delay_ms: 0, ..link.clone() }, rate).expect("fits");
+            faults.set(FaultSpec { delay_ms: 0, bytes_per_s: Some(rate), ..link.clone() }).expect("fits");
         }
 
         let begun = tokio::time::Instant::now();
@@ -605,7 +599,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_end_of_a_limit_releases_the_message_that_it_transmits() {
         let faults = Faults::new();
-        faults.set_with_rate(spec(FaultKind::Replication, Action::Delay), 100).expect("fits");
+        faults
+            .set(FaultSpec { bytes_per_s: Some(100), ..spec(FaultKind::Replication, Action::Delay) })
+            .expect("fits");
 
         let begun = tokio::time::Instant::now();
         let clear = async {
@@ -619,7 +615,9 @@ mod tests {
     #[test]
     fn only_a_delay_of_replication_takes_a_rate() {
         let faults = Faults::new();
-        let refusal = |kind, action, rate| faults.set_with_rate(spec(kind, action), rate).unwrap_err();
+        let refusal = |kind, action, rate| {
+            faults.set(FaultSpec { bytes_per_s: Some(rate), ..spec(kind, action) }).unwrap_err()
+        };
         assert!(refusal(FaultKind::Heartbeats, Action::Delay, 1).contains("only the kind replication"));
         assert!(refusal(FaultKind::Replication, Action::Drop, 1).contains("the action delay"));
         assert!(refusal(FaultKind::Replication, Action::Delay, 0).contains("at least 1"));

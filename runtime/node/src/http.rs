@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use axum::Json;
-use axum::Router;
 use axum::extract::{Query, State};
 use axum::http::{HeaderName, Method, StatusCode, header};
 use axum::routing::{get, post};
+use axum::{Json, Router};
 use minikafka_model::metric::node;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -365,29 +364,17 @@ async fn list_faults(State(shared): State<Shared>) -> Json<Value> {
 }
 
 async fn set_fault(State(shared): State<Shared>, body: String) -> (StatusCode, Json<Value>) {
-    let (spec, bytes_per_s) = match parse_fault(&body) {
-        Ok(fault) => fault,
+    let spec: FaultSpec = match serde_json::from_str(&body) {
+        Ok(spec) => spec,
         Err(error) => {
             return (StatusCode::BAD_REQUEST, Json(json!({"error": format!("not a fault: {error}")})));
         }
     };
-    let added = shared.faults.map(|faults| match bytes_per_s {
-        Some(bytes_per_s) => faults.set_with_rate(spec, bytes_per_s),
-        None => faults.set(spec),
-    });
-    match added {
+    match shared.faults.map(|faults| faults.set(spec)) {
         Some(Ok(id)) => (StatusCode::OK, Json(json!({"id": id}))),
         Some(Err(error)) => (StatusCode::BAD_REQUEST, Json(json!({"error": error}))),
         None => (StatusCode::NOT_FOUND, Json(json!({"error": "faults are not enabled"}))),
     }
-}
-
-/// Parses a fault and its optional `bytes_per_s`. That field is taken out first, because [`FaultSpec`]
-/// refuses unknown fields.
-fn parse_fault(body: &str) -> serde_json::Result<(FaultSpec, Option<u64>)> {
-    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(body)?;
-    let bytes_per_s = serde_json::from_value(fields.remove("bytes_per_s").unwrap_or_default())?;
-    Ok((serde_json::from_value(fields.into())?, bytes_per_s))
 }
 
 async fn set_clock(body: String) -> (StatusCode, Json<Value>) {

@@ -28,21 +28,11 @@ pub struct HttpThread {
 }
 
 impl HttpThread {
-    /// Serves on `address` until `stop`. Pass `faults` only if `minikafka.lab.faults.enable` is set.
+    /// Serves the clients that `access` admits on `address`, until `stop`. Pass `faults` only if `minikafka.lab.faults.enable` is set.
     ///
     /// # Errors
     /// See [`HttpStartError`].
     pub fn start(
-        address: &str,
-        handler: Arc<dyn HttpHandler>,
-        faults: Option<Arc<Faults>>,
-        stop: Shutdown,
-    ) -> Result<HttpThread, HttpStartError> {
-        Self::start_with_access(address, HttpAccess::default(), handler, faults, stop)
-    }
-
-    /// Like [`HttpThread::start`], for the clients that `access` admits.
-    pub fn start_with_access(
         address: &str,
         access: HttpAccess,
         handler: Arc<dyn HttpHandler>,

@@ -6,7 +6,6 @@
 mod certificates;
 mod clock;
 mod cluster_identity;
-mod deprecated;
 mod descriptor_cache;
 mod dialer;
 mod dir_lock;
@@ -90,5 +89,3 @@ pub use transport::{OtherHost, Transport};
 pub use version::{ClusterVersions, IS_UNOPTIMISED, NodeVersion, print_version_or_help, version};
 pub use volume::VolumeSpace;
 pub use warning_limiter::WarningLimiter;
-
-pub use deprecated::*;

@@ -75,15 +75,10 @@ impl RoleBinary {
         };
 
         // A container must exit the same way whether it runs this binary or a subcommand of `minikafka`.
-        let (on_wrong_role, bad_config_code) = match (&arguments.mounted, self) {
-            (Some(_), _) => (OnWrongRole::Refuse, EXIT_USAGE),
-            (None, RoleBinary::Controller) => (OnWrongRole::Warn, EXIT_USAGE),
-            // Scripts may rely on the broker's released exit code for an invalid configuration.
-            (None, RoleBinary::Broker) => (OnWrongRole::Warn, EXIT_FAILURE),
-        };
+        let on_wrong_role = if arguments.mounted.is_some() { OnWrongRole::Refuse } else { OnWrongRole::Warn };
         match run_node(&arguments, self.roles(), on_wrong_role, run) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error @ NodeError::Config(_)) => fail(bad_config_code, error),
+            Err(error @ NodeError::Config(_)) => fail(EXIT_USAGE, error),
             Err(error @ (NodeError::Supervisor(_) | NodeError::Signals(_) | NodeError::Failed(_))) => {
                 fail(EXIT_FAILURE, error)
             }

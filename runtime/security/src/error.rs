@@ -37,6 +37,7 @@ impl SetupError {
 }
 
 /// Why a URL could not be read. The message contains no secret.
+#[cfg(feature = "crypto")]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{url}: {problem}")]
 pub struct EndpointError {
@@ -47,6 +48,7 @@ pub struct EndpointError {
     pub(crate) status: Option<u16>,
 }
 
+#[cfg(feature = "crypto")]
 impl EndpointError {
     /// Whether the response had the HTTP status 404.
     pub fn is_not_found(&self) -> bool {
@@ -65,6 +67,7 @@ impl EndpointError {
 }
 
 /// Quotes a peer's text for a log line: escaped, and of bounded length.
+#[cfg(feature = "crypto")]
 pub(crate) fn quoted(text: &str) -> String {
     const MAX_CHARS: usize = 200;
     match text.char_indices().nth(MAX_CHARS) {

@@ -41,26 +41,16 @@ impl JavaPattern {
     /// The expression is invalid or too large.
     pub fn new(source: &str) -> Result<JavaPattern, PatternError> {
         let translation = translate(source, Dialect::Java)?;
-        Ok(JavaPattern { names: translation.names, ..JavaPattern::from_rust_syntax(&translation.text)? })
-    }
-
-    /// Compiles an expression in the syntax of `fancy_regex`.
-    ///
-    /// # Errors
-    /// The expression is invalid or too large.
-    pub fn from_rust_syntax(source: &str) -> Result<JavaPattern, PatternError> {
         let build = |source: &str| {
             RegexBuilder::new(source)
                 .backtrack_limit(MAX_BACKTRACKS)
                 .build()
                 .or(Err(PatternError::Unsupported))
         };
-        let unanchored = build(source)?;
-        let names = unanchored.capture_names().zip(0..).filter_map(|(name, it)| Some((name?.to_owned(), it)));
         Ok(JavaPattern {
-            anchored: build(&format!(r"\A(?:{source})\z"))?,
-            names: names.collect(),
-            unanchored,
+            anchored: build(&format!(r"\A(?:{})\z", translation.text))?,
+            unanchored: build(&translation.text)?,
+            names: translation.names,
         })
     }
 

@@ -6,25 +6,46 @@
 //! HTTP requests. All cryptographic primitives come from `ring` and RustCrypto.
 
 pub mod config_provider;
-mod endpoint;
 mod error;
-pub mod http_client;
 mod java_pattern;
-pub mod oauth;
-mod pending;
 mod resolver;
-pub mod sasl;
 mod secret;
+
+pub use error::SetupError;
+pub use java_pattern::{JavaPattern, PatternError};
+pub use resolver::{LookupBudget, ResolveError, Resolver};
+pub use secret::Secret;
+
+#[cfg(feature = "crypto")]
+mod endpoint;
+#[cfg(feature = "crypto")]
+pub mod http_client;
+#[cfg(feature = "crypto")]
+pub mod oauth;
+#[cfg(feature = "crypto")]
+mod pending;
+#[cfg(feature = "crypto")]
+pub mod sasl;
+#[cfg(feature = "crypto")]
 mod stream;
+#[cfg(feature = "crypto")]
 pub mod tls;
 
-pub use endpoint::HttpService;
-pub use error::{EndpointError, SetupError};
-pub use java_pattern::{JavaPattern, PatternError};
-pub use pending::{Abandoned, PendingHandshakes};
-pub use resolver::{LookupBudget, ResolveError, Resolver};
-pub use sasl::scram;
-pub use secret::{Secret, random_token};
-pub use stream::Stream;
-pub use tls::HandshakeError;
-pub use {rustls, tokio_rustls};
+#[cfg(feature = "crypto")]
+pub use {
+    endpoint::HttpService,
+    error::EndpointError,
+    pending::{Abandoned, PendingHandshakes},
+    rustls,
+    sasl::scram,
+    secret::random_token,
+    stream::Stream,
+    tls::HandshakeError,
+    tokio_rustls,
+};
+
+/// Whether the first bytes from a peer start a TLS alert or handshake record.
+pub fn is_tls_record(first: &[u8]) -> bool {
+    // A record starts with its type, 0x15 for an alert or 0x16 for a handshake, and the major version 3.
+    matches!(first, [0x15 | 0x16, 0x03, ..])
+}

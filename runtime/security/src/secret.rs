@@ -2,11 +2,6 @@
 
 use std::fmt;
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use ring::digest::{SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
-use subtle::ConstantTimeEq;
-
 /// Text that must not be logged.
 #[derive(Clone)]
 pub struct Secret(String);
@@ -23,7 +18,11 @@ impl Secret {
     }
 
     /// Compares in constant time. Digests are compared, so that a wrong length does not fail sooner.
+    #[cfg(feature = "crypto")]
     pub fn matches(&self, candidate: &[u8]) -> bool {
+        use ring::digest::{SHA256, digest};
+        use subtle::ConstantTimeEq;
+
         digest(&SHA256, self.0.as_bytes()).as_ref().ct_eq(digest(&SHA256, candidate).as_ref()).into()
     }
 }
@@ -35,7 +34,11 @@ impl fmt::Debug for Secret {
 }
 
 /// Returns 192 random bits as 32 URL-safe characters, for a password, salt or nonce.
+#[cfg(feature = "crypto")]
 pub fn random_token() -> String {
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+    use ring::rand::{SecureRandom, SystemRandom};
+
     let mut bytes = [0; 24];
     SystemRandom::new().fill(&mut bytes).expect("the operating system provides random bytes");
     BASE64_URL_SAFE_NO_PAD.encode(bytes)

@@ -18,12 +18,9 @@ from minikafka.supervisor import Supervisor
 if TYPE_CHECKING:
     from typing import Self
 
-# Deprecated: `produce` no longer needs a separator.
-KEY_SEPARATOR = "\x1f"
-
 EXEMPT_FROM_RULES = "-Xclient.id=minikafka-lab"
 
-__all__ = ["KEY_SEPARATOR", "Cluster", "Record", "Rule"]
+__all__ = ["Cluster", "Record", "Rule"]
 
 
 class Rule:

@@ -56,7 +56,15 @@ async fn write(producer: &Producer) -> Result<(), ProduceError> {
 /// Builds a fault on outgoing traffic.
 fn fault(kind: FaultKind, peer: &str, action: Action, delay_ms: u64) -> FaultSpec {
     let for_ms = 2 * TIMEOUT.as_millis() as u64;
-    FaultSpec { kind, peer: peer.to_owned(), direction: Direction::Out, action, delay_ms, for_ms }
+    FaultSpec {
+        kind,
+        peer: peer.to_owned(),
+        direction: Direction::Out,
+        action,
+        delay_ms,
+        bytes_per_s: None,
+        for_ms,
+    }
 }
 
 async fn isr(client: &Client) -> Vec<i32> {

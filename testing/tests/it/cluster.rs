@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
 use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, QuotaEntity, QuotaFilter, Record};
-use minikafka_testing::{ApiKey, ErrorCode, FaultKind, KafkaApi, TestCluster, Then};
+use minikafka_testing::{ApiKey, ErrorCode, FaultKind, TestCluster, Then};
 
 use crate::harness::{TIMEOUT, create_topic, long_timers, short_timers, until_all_know};
 
@@ -53,7 +53,7 @@ async fn the_second_call_is_refused_and_made_again() {
     for offset in 0..3 {
         assert_eq!(send(&producer, "v").await.expect("stored"), offset);
     }
-    assert_eq!(refused.happened(), 1);
+    assert_eq!(refused.hits(), 1);
 }
 
 /// Runs the test above in another process, because the variable applies to all threads.
@@ -77,8 +77,8 @@ async fn a_write_with_a_lost_response_is_stored_once() {
     let lost = cluster.when(ApiKey::Produce).call(1).then(Then::LoseAnswer);
     assert_eq!(send(&producer, "second").await.expect("found to be stored"), 1);
     assert_eq!(send(&producer, "third").await.expect("stored"), 2, "the second is there once");
-    assert_eq!(lost.happened(), 1);
-    cluster.forget_script();
+    assert_eq!(lost.hits(), 1);
+    cluster.clear_rules();
     let _all = cluster.when(ApiKey::Produce).then(Then::Refuse(ErrorCode::TopicAuthorizationFailed));
     let error = send(&producer, "fourth").await.expect_err("refused for good");
     assert_eq!(
@@ -92,10 +92,10 @@ async fn kafka_api_names_old_apis_and_those_that_api_key_lacks() {
     assert_eq!(ApiKey::from_code(48), None);
     let cluster = long_timers().start().await.expect("it starts");
     let producer = producer(&cluster).await;
-    let refused = cluster.when(KafkaApi::Produce).call(1).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
+    let refused = cluster.when(ApiKey::Produce).call(1).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
     assert_eq!(send(&producer, "v").await.expect("stored"), 0);
 
-    let lost = cluster.when(KafkaApi::DescribeClientQuotas).call(1).then(Then::LoseAnswer);
+    let lost = cluster.when(ApiKey::DescribeClientQuotas).call(1).then(Then::LoseAnswer);
     let (admin, user) = (cluster.client().build().expect("a client").admin(), QuotaEntity::user(Some("u")));
     admin.alter_client_quotas(&user, &[("request_percentage", Some(2.5))], false).await.expect("set");
     let described = async {
@@ -108,7 +108,7 @@ async fn kafka_api_names_old_apis_and_those_that_api_key_lacks() {
     };
     let values = tokio::time::timeout(TIMEOUT, described).await.expect("the broker applies it");
     assert_eq!(values, [("request_percentage".to_owned(), 2.5)].into());
-    assert_eq!((refused.happened(), lost.happened()), (1, 1));
+    assert_eq!((refused.hits(), lost.hits()), (1, 1));
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ async fn a_rebalance_waits_for_the_current_record_and_repeats_none() {
 async fn a_stalled_member_loses_its_partitions_and_an_idle_one_does_not() {
     each_protocol(
         // No record may be delivered while the member waits for this response.
-        |cluster| drop(cluster.when(ApiKey::LeaveGroup).then(Then::AnswerLate(Duration::from_millis(500)))),
+        |cluster| drop(cluster.when(ApiKey::LeaveGroup).then(Then::Delay(Duration::from_millis(500)))),
         async |f| {
             let mut consumer = f.join(&[("max.poll.interval.ms", "1500"), MANUAL]);
             assert_eq!(next(&mut consumer).await, 0);

@@ -295,7 +295,7 @@ async fn cause_faults(cluster: &mut TestCluster, mut rng: Rng) {
         cluster.stop(node).await;
         cluster.restart(node).await.expect("restarted");
     }
-    cluster.forget_script();
+    cluster.clear_rules();
 }
 
 #[tokio::test]

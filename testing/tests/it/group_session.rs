@@ -26,7 +26,11 @@ async fn on_runtime(
     let key = "consumer.session.timeout.ms";
     let admin = f.client.admin();
     admin
-        .alter_group_configs(f.name, &[(key.to_owned(), ConfigChange::Set(SESSION.1.to_owned()))], false)
+        .alter_configs(
+            &minikafka_client::ConfigResource::Group(f.name.to_owned()),
+            &[(key.to_owned(), ConfigChange::Set(SESSION.1.to_owned()))],
+            false,
+        )
         .await
         .expect("altered");
 
@@ -224,7 +228,7 @@ async fn a_member_joins_after_an_unexpected_error_at_each_step() {
         while consumer.next().await.expect("not ended").is_err() {
             errors += 1;
         }
-        assert!(errors >= 3 && rules[5].happened() == 1, "{errors} errors");
+        assert!(errors >= 3 && rules[5].hits() == 1, "{errors} errors");
     })
     .await;
 }
@@ -243,7 +247,7 @@ async fn a_member_that_is_cut_off_for_a_session_stops_and_joins_again() {
         f.write(f.name, 0).await;
         silent_during(&mut consumer, sleep(Duration::from_millis(200))).await;
 
-        cluster.forget_script();
+        cluster.clear_rules();
         assert_eq!(next(&mut consumer).await, 3);
         consumer.close().await.expect("closed");
     })

@@ -1,5 +1,6 @@
 //! Tests of the client against an embedded cluster, in one binary.
 
+mod admin;
 mod causes;
 mod cluster;
 mod consumer;
@@ -11,12 +12,6 @@ mod group_seeded;
 mod group_session;
 mod harness;
 mod producer;
-#[expect(
-    clippy::unneeded_wildcard_pattern,
-    clippy::result_large_err,
-    reason = "these programs name every released field and signature"
-)]
-mod released_api;
 mod share_consumer;
 mod token_provider;
 mod transactions;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use minikafka_client::{
     AcknowledgeType, BrokerId, ConfigChange, Error, ErrorCode, MorePartitions, PartitionIndex, ShareConsumer,
 };
-use minikafka_testing::{KafkaApi, TestCluster, Then};
+use minikafka_testing::{ApiKey, TestCluster, Then};
 use tokio::time::timeout;
 
 use crate::group_fixture::{Fixture, start_cluster, until};
@@ -19,7 +19,11 @@ const UNKNOWN: u8 = 7;
 async fn from_earliest(cluster: &TestCluster) -> Fixture {
     let f = Fixture::new(cluster.client(), "range").await;
     let earliest = [("share.auto.offset.reset".to_owned(), ConfigChange::Set("earliest".to_owned()))];
-    f.client.admin().alter_group_configs(f.name, &earliest, false).await.expect("altered");
+    f.client
+        .admin()
+        .alter_configs(&minikafka_client::ConfigResource::Group(f.name.to_owned()), &earliest, false)
+        .await
+        .expect("altered");
     f
 }
 
@@ -36,7 +40,7 @@ async fn with_late_leader(codec: u8, delay: Duration) -> (TestCluster, Fixture) 
     f.set_codec_of_last_batch(1, codec).await;
 
     assert_ne!(leader(&f, 0), leader(&f, 1));
-    cluster.when(KafkaApi::ShareFetch).at(leader(&f, 0)).then(Then::AnswerLate(delay));
+    cluster.when(ApiKey::ShareFetch).at(leader(&f, 0)).then(Then::Delay(delay));
     (cluster, f)
 }
 
@@ -45,7 +49,7 @@ async fn a_share_consumer_outlasts_an_unexpected_error_and_stops_at_a_missing_co
     let cluster = start_cluster(1).await;
     let f = from_earliest(&cluster).await;
     f.make_last_batch_unsupported().await;
-    cluster.when(KafkaApi::ShareGroupHeartbeat).call(1).then(Then::Refuse(ErrorCode::UnknownServerError));
+    cluster.when(ApiKey::ShareGroupHeartbeat).call(1).then(Then::Refuse(ErrorCode::UnknownServerError));
 
     let mut consumer = f.client.share_consumer().subscribe([f.name]);
     let mut poll = async || timeout(TIMEOUT, consumer.poll()).await.expect("in time");
@@ -170,7 +174,7 @@ async fn counts_after_an_exit(cluster: &TestCluster, f: &Fixture, unreadable: &[
         assert!(unreadable.len() > 1 && matches!(error, Error::Corrupt { .. }), "{error:?}");
     }
 
-    cluster.forget_script();
+    cluster.clear_rules();
     for partition in unreadable {
         f.set_codec_of_last_batch(*partition, NO_CODEC).await;
     }

@@ -32,7 +32,7 @@ async fn each_protocol(test: impl AsyncFn(&Fixture<'_>)) {
         create_topic(cluster, topic).await;
         println!("transaction version {name}");
         timeout(Duration::from_secs(120), Box::pin(test(&fixture))).await.expect("finished");
-        cluster.forget_script();
+        cluster.clear_rules();
     }
 }
 
@@ -78,7 +78,7 @@ impl Fixture<'_> {
 #[tokio::test]
 async fn records_and_offsets_commit_or_abort_together() {
     each_protocol(async |f| {
-        let added = f.cluster.when(ApiKey::AddPartitionsToTxn).then(Then::AnswerLate(Duration::ZERO));
+        let added = f.cluster.when(ApiKey::AddPartitionsToTxn).then(Then::Delay(Duration::ZERO));
         let mut producer = f.producer(&[]).await;
         for (offset, value) in [(1, "kept"), (2, "dropped")] {
             f.begin(&mut producer, value).await;
@@ -92,7 +92,7 @@ async fn records_and_offsets_commit_or_abort_together() {
         producer.commit().await.expect("an empty transaction commits");
         assert_eq!(f.visible(&mut producer).await, ["kept"]);
         assert_eq!(f.client(&[]).admin().stable_group_offsets(f.name).await.expect("fetched"), f.offsets(1));
-        assert_eq!(added.happened() > 0, f.name == "1");
+        assert_eq!(added.hits() > 0, f.name == "1");
     })
     .await;
 }
@@ -159,7 +159,7 @@ async fn lost_responses_and_split_batches_leave_each_record_once() {
         }
         producer.commit().await.expect("committed");
         assert_eq!(f.visible(&mut producer).await, values);
-        assert_eq!(lost.map(|rule| rule.happened()), [1; 3]);
+        assert_eq!(lost.map(|rule| rule.hits()), [1; 3]);
     })
     .await;
 }
@@ -170,12 +170,12 @@ async fn a_commit_with_an_unknown_outcome_can_only_be_repeated() {
         let mut producer = f.producer(&[]).await;
         f.begin(&mut producer, "kept").await;
         let lost = f.cluster.when(ApiKey::EndTxn).then(Then::LoseAnswer);
-        while lost.happened() == 0 {
+        while lost.hits() == 0 {
             timeout(Duration::from_millis(100), producer.commit()).await.expect_err("no response");
         }
         assert!(matches!(producer.abort().await, Err(IllegalState(_))));
         assert!(matches!(producer.begin(), Err(IllegalState(_))));
-        f.cluster.forget_script();
+        f.cluster.clear_rules();
         producer.commit().await.expect("committed");
         let mut consumer = f.client(&[]).consumer().assign(f.name, 0, Start::Earliest).start();
         assert_eq!(consumer.next().await.expect("endless").expect("read").value, Some("kept".into()));

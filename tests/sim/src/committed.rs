@@ -23,12 +23,11 @@ pub(crate) fn fetch(
     let limit = ReadLimit { max_bytes: 2000, at_least_one: true };
     let request =
         ConsumerFetch { leader_epoch: None, position, last_epoch: None, follower_may_serve: true, limit };
-    let ConsumerFetchResult::Read { plan, .. } =
-        replica.consumer_fetch_with(&request, Isolation::ReadCommitted)
+    let ConsumerFetchResult::Read { plan, .. } = replica.consumer_fetch(&request, Isolation::ReadCommitted)
     else {
         return Ok(None);
     };
-    let ((read, mut aborted), mut skipped) = (plan.run_committed()?, BTreeSet::new());
+    let ((read, mut aborted), mut skipped) = (plan.run(Isolation::ReadCommitted, None)?, BTreeSet::new());
     for batch in read.batches.into_iter().flat_map(split_batches).map(|it| it.expect(VALID)) {
         let header = BatchHeader::parse(&batch).expect(VALID);
         skipped.extend(

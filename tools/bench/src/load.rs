@@ -318,7 +318,7 @@ pub async fn send_in_transactions(
 
         let mut record = Record::to(load.topic.clone());
         let bytes = load.advance(&mut record, index);
-        let delivery = producer.send_with_delivery(record).await.map_err(Failure::error)?;
+        let delivery = producer.send(record).await.map_err(Failure::error)?.into_future();
         watchers.submit(&mut vec![Sent { due, bytes, delivery }]);
 
         if opened.is_some_and(|at| at.elapsed() >= length) {

@@ -139,11 +139,8 @@ fn launch(options: &Options) -> Launch {
         launch.security = Security::Passwords;
     }
     // Half of all runs, those with an even seed, let followers have several fetches in flight. A user's own
-    // value is set last and overrides this. But a value under the key's deprecated name would lose against
-    // the new name, so in that case the new name is not set.
-    let sets_deprecated_key =
-        options.settings.iter().any(|(key, _)| key == "minikafka.replica.fetch.max.outstanding");
-    if options.seed.is_multiple_of(2) && !sets_deprecated_key {
+    // value is set last and overrides this.
+    if options.seed.is_multiple_of(2) {
         launch = launch.set(&[("minikafka.replica.fetch.max.in.flight", "8")]);
     }
     launch.set(FAST_QUORUM_TIMERS).set(NODE_SETTINGS).set(&durability).set(&options.settings)

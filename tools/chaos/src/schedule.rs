@@ -361,6 +361,7 @@ impl Schedule {
             direction: self.pick(&[Direction::In, Direction::Out]),
             action: self.pick(&[Action::Drop, Action::Hold]),
             delay_ms: 0,
+            bytes_per_s: None,
             for_ms,
         };
         match spec.kind {

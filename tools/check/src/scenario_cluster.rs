@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_client::{
-    Admin, BrokerId, Client, ClientBuilder, MorePartitions, OffsetSpec, TransactionFilter,
+    Admin, BrokerId, Client, ClientBuilder, FactorChange, MorePartitions, OffsetSpec, TransactionFilter,
 };
 use minikafka_cluster::{
     Cluster, Exit, FAST_TIMERS, Launch, LaunchedCluster, Ports, Security, Shape, TokenEndpoint,
@@ -117,7 +117,7 @@ impl ScenarioCluster {
                 moves.push(((topic.name.clone(), index), Some(self.replicas(&topic.name, index.0))));
             }
         }
-        for ((topic, _), result) in self.admin.alter_reassignments(&moves).await? {
+        for ((topic, _), result) in self.admin.alter_reassignments(&moves, FactorChange::Allow).await? {
             result.map_err(|error| Error::ClusterOperation(format!("cannot move topic {topic}: {error}")))?;
         }
 

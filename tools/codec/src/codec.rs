@@ -83,13 +83,8 @@ impl Codec {
         }
     }
 
-    #[deprecated(note = "use `decode_from`, which knows the subject and the headers")]
-    pub async fn decode(&self, format: &Format, bytes: &[u8]) -> Result<Option<Decoded>, Error> {
-        self.decode_from(Origin { topic: "", part: "value", headers: &[] }, format, bytes).await
-    }
-
     /// Decodes a key or value. Returns `None` if the format leaves these bytes as they are.
-    pub async fn decode_from(
+    pub async fn decode(
         &self,
         origin: Origin<'_>,
         format: &Format,

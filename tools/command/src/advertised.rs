@@ -156,7 +156,7 @@ async fn first_refusing(addresses: impl Iterator<Item = SocketAddr>) -> Option<I
 pub(crate) fn failure(error: Error) -> AddressFailure {
     match error {
         Error::Unreachable { mut attempts } if attempts.len() == 1 => {
-            AddressFailure::Unreachable(attempts.remove(0).1)
+            AddressFailure::Unreachable(attempts.remove(0).reason)
         }
         Error::Authentication { reason, .. } => AddressFailure::Rejected(reason),
         other => AddressFailure::Unreachable(other.to_string()),

@@ -51,14 +51,8 @@ impl Finding {
 }
 
 impl Failure {
-    /// Like [`Failure::explained_by_brokers`], for plaintext brokers.
-    #[deprecated(note = "use `explained_by_brokers`")]
-    pub fn explained_by(self, bootstrap: &str) -> Failure {
-        self.explained_by_brokers(&Brokers::plaintext(bootstrap))
-    }
-
     /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
-    pub fn explained_by_brokers(self, brokers: &Brokers) -> Failure {
+    pub fn explained_by(self, brokers: &Brokers) -> Failure {
         let report = self.subjects().and_then(|subjects| run(diagnose(brokers, subjects, self.code)).ok()?);
         self.with_report(report)
     }
@@ -72,26 +66,16 @@ impl Failure {
     pub async fn query_brokers(&self, brokers: &Brokers) -> Option<Report> {
         diagnose(brokers, self.subjects()?, self.code).await.ok()?
     }
-
-    #[deprecated(note = "renamed to `query_cluster`")]
-    pub async fn ask_cluster(&self, bootstrap: &str) -> Option<Report> {
-        self.query_cluster(bootstrap).await
-    }
-
-    #[deprecated(note = "renamed to `query_brokers`")]
-    pub async fn ask_brokers(&self, brokers: &Brokers) -> Option<Report> {
-        self.query_brokers(brokers).await
-    }
 }
 
 impl Connection {
-    /// Like [`Failure::explained_by_brokers`], with the servers and security settings of these flags.
+    /// Like [`Failure::explained_by`], with the servers and security settings of these flags.
     pub fn explain(&self, failure: Failure) -> Failure {
         if failure.subjects().is_none() {
             return failure;
         }
         match self.brokers_again() {
-            Some(brokers) => failure.explained_by_brokers(&brokers),
+            Some(brokers) => failure.explained_by(&brokers),
             None => failure,
         }
     }
@@ -105,7 +89,7 @@ impl Connection {
     }
 }
 
-/// Adds the cause to a failed outcome, like [`Failure::explained_by_brokers`] but async and plaintext only.
+/// Adds the cause to a failed outcome, like [`Failure::explained_by`] but async and plaintext only.
 pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
     match outcome {
         Ok(value) => Ok(value),

@@ -39,7 +39,7 @@ pub async fn describe_permitted(admin: &Admin, names: &[String]) -> Result<Vec<T
     match topics.iter().find(|topic| topic.error == Some(code)) {
         Some(topic) => Err(Error::Broker {
             subject: format!("topic {}", topic.name),
-            error: BrokerError { code, number: code.code(), message: None },
+            error: BrokerError::new(code, None),
         }),
         None => Ok(topics),
     }

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_client::{Address, Connector, Error};
-use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation;
 use minikafka_model::error_text::is_query_denied;
-use minikafka_model::properties;
+use minikafka_model::{ErrorCode, properties};
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
 use minikafka_wire::{Frame, Request, WireError, decode_response, encode_request};
 use serde::de::DeserializeOwned;
@@ -249,7 +248,7 @@ impl QueryConnection {
         match connector.connect(address, 2 * TIMEOUT).await {
             Ok(stream) => Ok(QueryConnection::over(stream)),
             Err(Error::Unreachable { mut attempts }) if attempts.len() == 1 => {
-                Err(io::Error::other(attempts.remove(0).1))
+                Err(io::Error::other(attempts.remove(0).reason))
             }
             Err(other) => Err(io::Error::other(other)),
         }

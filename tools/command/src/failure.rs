@@ -146,7 +146,7 @@ impl Failure {
         self.hint.as_deref().or_else(|| self.code.and_then(general_hint))
     }
 
-    /// Names the consumer group that [`Failure::explained_by_brokers`] asks the cluster about.
+    /// Names the consumer group that [`Failure::explained_by`] asks the cluster about.
     pub fn about_group(mut self, group: &str) -> Failure {
         self.subjects.push(Subject::Group(group.to_owned()));
         self
@@ -416,18 +416,19 @@ fn summary(error: &ProduceError) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use minikafka_client::ConnectFailure;
+
     use super::*;
 
     fn unreachable() -> Error {
         let address = "127.0.0.1:1".parse().expect("an address");
-        Error::Unreachable { attempts: vec![(address, "connection refused".to_owned())] }
+        Error::unreachable(&address, ConnectFailure::Network, "connection refused")
     }
 
     #[test]
     fn a_missing_token_is_not_blamed_on_the_cluster() {
         let address = "127.0.0.1:1".parse().expect("an address");
-        let reason = "cannot get an OAuth token from the endpoint".to_owned();
-        let last = Some(Box::new(Error::Unreachable { attempts: vec![(address, reason)] }));
+        let last = Some(Box::new(Error::unreachable(&address, ConnectFailure::TokenUnavailable, "refused")));
         let late = Error::TimedOut { what: "x".to_owned(), after: Duration::from_secs(1), last };
 
         assert!(Failure::from(late).to_string().contains("check the token endpoint"));

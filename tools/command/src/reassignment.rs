@@ -145,7 +145,9 @@ pub async fn throttled_replicas(
 ) -> Result<ThrottledReplicas, Error> {
     for (key, replicas) in current_assignment(admin, &topics(targets)).await? {
         if targets.contains_key(&key) {
-            moves.entry(key).or_insert(Reassignment { replicas, ..Reassignment::default() });
+            let mut unmoved = Reassignment::default();
+            unmoved.replicas = replicas;
+            moves.entry(key).or_insert(unmoved);
         }
     }
 

@@ -342,6 +342,7 @@ impl Entity<'_> {
     fn resource(&self, name: &str) -> Result<ConfigResource, Exception> {
         match (self.kind, name) {
             ("topics", name) => Ok(ConfigResource::Topic(name.to_owned())),
+            ("groups", name) => Ok(ConfigResource::Group(name.to_owned())),
             ("brokers", "") => Ok(ConfigResource::ClusterDefault),
             ("brokers", name) => Ok(ConfigResource::Broker(BrokerId(name.parse().unwrap_or(-1)))),
             ("broker-loggers", name) => {
@@ -361,10 +362,7 @@ async fn alter(
     changes: &[(String, ConfigChange)],
 ) -> Result<(), Exception> {
     let name = entity.name.unwrap_or_default();
-    let altered = match entity.kind {
-        "groups" => admin.alter_group_configs(name, changes, false).await,
-        _ => admin.alter_configs(&entity.resource(name)?, changes, false).await,
-    };
+    let altered = admin.alter_configs(&entity.resource(name)?, changes, false).await;
     altered.map_err(|error| Exception::of_call("incrementalAlterConfigs", &error).in_a_future())
 }
 
@@ -427,18 +425,15 @@ async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), E
 /// Prints the configs that are set on one entity, or with `all` every config. An empty name means the
 /// defaults.
 async fn describe_one(admin: &Admin, entity: &Entity<'_>, name: &str, all: bool) -> Result<(), Exception> {
-    let (entries, own_source) = if entity.kind == "groups" {
-        (admin.describe_group_configs(name).await, ConfigSource::GROUP)
-    } else {
-        let resource = entity.resource(name)?;
-        let own_source = match resource {
-            ConfigResource::Topic(_) => ConfigSource::Topic,
-            ConfigResource::Broker(_) => ConfigSource::DynamicBroker,
-            ConfigResource::ClusterDefault => ConfigSource::DynamicDefaultBroker,
-            ConfigResource::BrokerLogger(_) => ConfigSource::BrokerLogger,
-        };
-        (admin.describe_configs(&resource, None).await, own_source)
+    let resource = entity.resource(name)?;
+    let own_source = match resource {
+        ConfigResource::Topic(_) => ConfigSource::Topic,
+        ConfigResource::Group(_) => ConfigSource::Group,
+        ConfigResource::ClusterDefault => ConfigSource::DynamicDefaultBroker,
+        ConfigResource::BrokerLogger(_) => ConfigSource::BrokerLogger,
+        _ => ConfigSource::DynamicBroker,
     };
+    let entries = admin.describe_configs(&resource, None).await;
     let mut entries = entries.map_err(|error| Exception::of_call("describeConfigs", &error).in_a_future())?;
 
     if name.is_empty() {
@@ -479,8 +474,8 @@ fn source(source: ConfigSource) -> &'static str {
         ConfigSource::StaticBroker => "STATIC_BROKER_CONFIG",
         ConfigSource::Default => "DEFAULT_CONFIG",
         ConfigSource::BrokerLogger => "DYNAMIC_BROKER_LOGGER_CONFIG",
-        ConfigSource::GROUP => "DYNAMIC_GROUP_CONFIG",
-        ConfigSource::Other(_) => "UNKNOWN",
+        ConfigSource::Group => "DYNAMIC_GROUP_CONFIG",
+        _ => "UNKNOWN",
     }
 }
 

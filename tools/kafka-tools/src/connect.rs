@@ -176,9 +176,11 @@ impl Settings {
     pub(crate) fn client(&self, kind: ClientKind) -> Result<Client, SettingsError> {
         let mut builder = Client::builder().quiet();
         for (key, value) in self.file.iter().filter(|(key, _)| kind.uses(key)).chain(&self.own) {
-            // minikafka's client also accepts librdkafka's `partitioner` and its aliases of Kafka's keys.
+            // minikafka's client also accepts two keys of librdkafka, and its aliases of Kafka's keys.
             // Kafka's tools ignore those as unknown, so they are skipped here too.
-            if key == "partitioner" || minikafka_client::canonical_key(key) != key {
+            if ["partitioner", "enable.auto.offset.store"].contains(&key.as_str())
+                || minikafka_client::canonical_key(key) != key
+            {
                 continue;
             }
             if key == "auto.offset.reset" && value.starts_with("by_duration:") {

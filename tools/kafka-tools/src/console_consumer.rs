@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use jiff::{Span, SpanRelativeTo, Timestamp};
-use minikafka_client::{
-    Admin, Client, Consumer, ConsumerRecord, Error, GroupConsumer, Positions, Start, TimestampType,
-};
+use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
 use minikafka_command::{ClientKind, Interrupts, LEAVE_GRACE, run_member};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use tokio::time::timeout_at;
@@ -312,7 +310,7 @@ async fn read_assigned(client: &Client, printer: &mut Printer<'_>) -> Result<(),
     };
     let flush_each = false;
     tokio::select! {
-        printed = printer.print(&mut consumer, Consumer::timestamp_type, flush_each) => printed.map(drop),
+        printed = printer.print(&mut consumer, flush_each) => printed.map(drop),
         never = discovery => never,
     }
 }
@@ -331,7 +329,7 @@ async fn read_in_group(client: &Client, printer: &mut Printer<'_>) -> Result<(),
         .inspect_err(|_| printer.exit_code = 1)?;
 
     let flush_each = true;
-    let printed = printer.print(&mut consumer, GroupConsumer::timestamp_type, flush_each).await;
+    let printed = printer.print(&mut consumer, flush_each).await;
     // Seek back, so that closing does not commit a record that was not printed.
     if let Ok(Some(unprinted)) = &printed {
         consumer.group().positions().seek(
@@ -361,7 +359,6 @@ impl Printer<'_> {
     async fn print<S: Stream<Item = Result<ConsumerRecord, Error>> + Unpin>(
         &mut self,
         records: &mut S,
-        timestamp_type: fn(&S) -> Option<TimestampType>,
         flush_each: bool,
     ) -> Result<Option<ConsumerRecord>, Exception> {
         let mut output = io::BufWriter::new(io::stdout());
@@ -383,7 +380,7 @@ impl Printer<'_> {
             let Some(record) = next? else { break };
 
             self.count += 1;
-            let text = match self.formatter.text(&record, timestamp_type(records), None) {
+            let text = match self.formatter.text(&record, None) {
                 Ok(text) => text,
                 Err(unreadable) if self.skips_unreadable => {
                     unreadable.print();

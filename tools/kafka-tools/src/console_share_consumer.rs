@@ -137,8 +137,7 @@ impl Printer {
             let remaining = (self.max - self.count) as usize;
             for acquired in records?.iter().take(remaining) {
                 self.count += 1;
-                let timestamp_type = Some(acquired.timestamp_type);
-                match self.formatter.text(&acquired.record, timestamp_type, Some(acquired.delivery_count)) {
+                match self.formatter.text(&acquired.record, Some(acquired.delivery_count)) {
                     Ok(text) => {
                         if output.write_all(&text).and_then(|()| output.flush()).is_err() {
                             return Ok(None);

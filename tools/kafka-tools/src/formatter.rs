@@ -92,12 +92,11 @@ impl Formatter {
     pub(crate) fn text(
         &self,
         record: &ConsumerRecord,
-        timestamp_type: Option<TimestampType>,
         deliveries: Option<i16>,
     ) -> Result<Vec<u8>, Unreadable> {
         match self {
             Formatter::Silent => Ok(Vec::new()),
-            Formatter::Line(line) => line.text(record, timestamp_type, deliveries),
+            Formatter::Line(line) => line.text(record, deliveries),
             Formatter::Json(types) => json(types, record).map(String::into_bytes),
         }
     }
@@ -158,12 +157,7 @@ impl Line {
         })
     }
 
-    fn text(
-        &self,
-        record: &ConsumerRecord,
-        timestamp_type: Option<TimestampType>,
-        deliveries: Option<i16>,
-    ) -> Result<Vec<u8>, Unreadable> {
+    fn text(&self, record: &ConsumerRecord, deliveries: Option<i16>) -> Result<Vec<u8>, Unreadable> {
         let decode = |deserializer: &Deserializer, part: &str, bytes: Option<&[u8]>| {
             deserializer.text(bytes.unwrap_or(self.null_literal.as_bytes())).map_err(|exception| {
                 let what = match bytes {
@@ -184,9 +178,9 @@ impl Line {
         };
 
         if self.timestamp {
-            let clock = match timestamp_type {
-                Some(TimestampType::LogAppendTime) => "LogAppendTime",
-                _ => "CreateTime",
+            let clock = match record.timestamp_type {
+                TimestampType::LogAppendTime => "LogAppendTime",
+                TimestampType::CreateTime => "CreateTime",
             };
             add_column(format!("{clock}:{}", record.timestamp.0).as_bytes());
         }

@@ -105,7 +105,7 @@ impl Exception {
                 Exception::kafka("SaslAuthenticationException", reason)
             }
             Error::Authentication { reason, .. } => Exception::kafka("SslAuthenticationException", reason),
-            Error::Unreachable { .. } => no_node(call),
+            Error::Unreachable { .. } | Error::UnknownBroker { .. } => no_node(call),
             Error::TimedOut { last: Some(last), .. } if is_unreachable(last) => no_node(call),
             // The Java client retries after a disconnect until it times out.
             Error::TimedOut { .. } | Error::Disconnected { .. } => timed_out(call),
@@ -166,7 +166,7 @@ pub(crate) fn timed_out(call: &str) -> Exception {
 
 fn is_unreachable(error: &Error) -> bool {
     match error {
-        Error::Unreachable { .. } => true,
+        Error::Unreachable { .. } | Error::UnknownBroker { .. } => true,
         Error::Broker { error, .. } => error.code == ErrorCode::BrokerNotAvailable,
         Error::TimedOut { last: Some(last), .. } => is_unreachable(last),
         _ => false,
@@ -261,7 +261,7 @@ mod tests {
     fn classes_are_called_as_in_kafka() {
         assert_eq!(ErrorCode::NotEnoughReplicas.exception_class(), "NotEnoughReplicasException");
         assert_eq!(ErrorCode::InvalidTopicException.exception_class(), "InvalidTopicException");
-        let error = BrokerError { code: ErrorCode::RequestTimedOut, number: 7, message: None };
+        let error = BrokerError::new(ErrorCode::RequestTimedOut, None);
         let text = Exception::of_broker(&error).in_a_future().to_string();
         assert_eq!(
             text,

@@ -52,8 +52,6 @@ use std::process::ExitCode;
 pub use broker_api_versions::api_name;
 pub use connect::CLIENT_IDS;
 pub use dump_log::dump_segment;
-#[deprecated(note = "renamed to `dump_text`")]
-pub use dump_text::dump_text as facts_text;
 pub use dump_text::{RecordText, batch_text, dump_text};
 use tool::err;
 

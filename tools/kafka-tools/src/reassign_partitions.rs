@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
-use minikafka_client::{Admin, BrokerError, Error, Reassignment};
+use minikafka_client::{Admin, BrokerError, Error, FactorChange, Reassignment};
 use minikafka_command::reassignment::{
     Assignment, Partition, Plan, PlanEntry, clear_throttles, current_assignment, join, live_brokers, name,
     set_throttles, topics,
@@ -213,7 +213,7 @@ impl Tool<'_> {
         } else {
             "Current partition reassignments:"
         });
-        for (key, Reassignment { replicas, adding, removing }) in ongoing {
+        for (key, Reassignment { replicas, adding, removing, .. }) in ongoing {
             let lists = [("replicas", replicas), ("adding", adding), ("removing", removing)].into_iter();
             let lists = lists.filter(|(_, ids)| !ids.is_empty());
             let lists: Vec<_> = lists.map(|(label, ids)| format!("{label}: {}.", join(ids))).collect();
@@ -291,11 +291,9 @@ impl Tool<'_> {
         }
 
         let moves: Vec<_> = targets.iter().map(|(key, ids)| (key.clone(), Some(ids.clone()))).collect();
-        let results = if self.args.has("disallow-replication-factor-change") {
-            self.admin.alter_reassignments_keeping_factor(&moves).await
-        } else {
-            self.admin.alter_reassignments(&moves).await
-        };
+        let keeps_factor = self.args.has("disallow-replication-factor-change");
+        let factor = if keeps_factor { FactorChange::Refuse } else { FactorChange::Allow };
+        let results = self.admin.alter_reassignments(&moves, factor).await;
         check("Error reassigning partition(s):", results)?;
 
         let s = plural(moves.len());
@@ -343,7 +341,7 @@ impl Tool<'_> {
         } else {
             let s = plural(active.len());
             let names = join(active.iter().map(|(key, _)| name(key)));
-            let results = self.admin.alter_reassignments(&active).await;
+            let results = self.admin.alter_reassignments(&active, FactorChange::Allow).await;
             check(&format!("Error cancelling partition reassignment{s}:"), results)?;
             out(format_args!("Successfully cancelled partition reassignment{s} for: {names}"));
         }

@@ -13,7 +13,4 @@ mod http;
 mod server;
 
 pub use console::OWN_CLIENTS;
-// These are re-exports, because the variants of an enum cannot be imported through a type alias.
-#[deprecated(note = "moved to `minikafka_lab_engine`")]
-pub use minikafka_lab_engine::{Agent, Error, Lab, Launcher, Supervisor, serve_agent};
 pub use server::{Options, Server, new_key, page_url};

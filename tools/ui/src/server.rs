@@ -20,6 +20,10 @@ use crate::http::{self, Guard};
 pub struct Options {
     /// Whether to accept the lab's actions, such as killing a node.
     pub lab: bool,
+    /// Whether the key allows changes of topics, records and groups even without the lab.
+    pub edits: bool,
+    /// The key that browsers must present, if the other options require one.
+    pub key: String,
     /// Whether viewing needs the key too.
     pub secure: bool,
     /// The security settings of the server's Kafka clients.
@@ -58,22 +62,8 @@ pub struct Server {
 impl Server {
     /// Serves browsers on `listener`, in tasks of the current runtime.
     pub fn start(listener: Listener, options: Options) -> Self {
-        Self::start_with_key(listener, options, new_key())
-    }
-
-    /// Like [`Server::start`], but uses `key` instead of a random one if the options require a key.
-    pub fn start_with_key(listener: Listener, options: Options, key: String) -> Self {
-        let edits = options.lab;
-        Self::serve(listener, options, key, edits)
-    }
-
-    /// Like [`Server::start_with_key`]. Even without the lab, the key allows changes of topics, records and groups.
-    pub fn start_with_edits(listener: Listener, options: Options, key: String) -> Self {
-        Self::serve(listener, options, key, true)
-    }
-
-    fn serve(listener: Listener, options: Options, key: String, edits: bool) -> Self {
-        let Options { lab, secure, client, launcher, allowed_hosts, assets, codec } = options;
+        let Options { lab, edits, key, secure, client, launcher, allowed_hosts, assets, codec } = options;
+        let edits = edits || lab;
         // An allowed host means that others can reach the server through a proxy or a forwarded port.
         let records_need_key = secure || !listener.address().ip().is_loopback() || !allowed_hosts.is_empty();
         let key = (edits || records_need_key).then_some(key);

@@ -15,28 +15,44 @@ enum Rule {
 }
 
 /// The rules in order. The first one that matches the whole subject applies.
-///
-/// Kafka's patterns are Java regular expressions. Earlier releases of minikafka read them in Rust's dialect,
-/// in which `\w` also matches `ü`, and an upgrade must not turn a client into another user. So if the rules
-/// are valid in both dialects, the list has them twice: first in Rust's, then in Java's.
+/// The patterns are Java's regular expressions.
 #[derive(Debug)]
 pub(super) struct PrincipalMapping(Vec<Rule>);
 
 impl PrincipalMapping {
-    /// Parses the setting. It must be valid in at least one of the two dialects.
+    /// Parses a comma-separated list of rules.
     pub(super) fn parse(text: &str) -> Result<PrincipalMapping, SetupError> {
-        let rust = parse_rules(text, |source| match Regex::new(source) {
-            Ok(_) => JavaPattern::from_rust_syntax(source),
-            Err(_) => Err(PatternError::Unsupported),
-        });
-        match (parse_rules(text, JavaPattern::new), rust) {
-            (Ok(java), rust) => Ok(PrincipalMapping(rust.into_iter().flatten().chain(java).collect())),
-            (Err(error), Ok(rust)) => {
-                tracing::warn!("{error}; Kafka would not start with it");
-                Ok(PrincipalMapping(rust))
-            }
-            (Err(error), Err(_)) => Err(error),
+        // The groups are the pattern, the replacement and the case flag. DEFAULT has none.
+        // Kafka ignores empty rules, and a slash after the case flag.
+        let syntax = r"^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)/?)\s*(?:,[\s,]*|$)";
+        let syntax = Regex::new(syntax).expect("a valid expression");
+
+        let mut rules = Vec::new();
+        let mut rest = text.trim();
+        while !rest.is_empty() {
+            let rule = syntax.captures(rest).ok_or_else(|| {
+                SetupError::invalid(
+                    KEY,
+                    format!("expected DEFAULT or RULE:pattern/replacement/[LU] at {rest}"),
+                )
+            })?;
+            rest = &rest[rule[0].len()..];
+            rules.push(match rule.get(1).map(|source| source.as_str()) {
+                None => Rule::Default,
+                Some(source) => Rule::Replace {
+                    pattern: JavaPattern::new(source)
+                        .map(Box::new)
+                        .map_err(|error| SetupError::invalid(KEY, format!("{source} is invalid: {error}")))?,
+                    replacement: rule[2].to_owned(),
+                    change_case: match &rule[3] {
+                        "L" => str::to_lowercase,
+                        "U" => str::to_uppercase,
+                        _ => str::to_owned,
+                    },
+                },
+            });
         }
+        Ok(PrincipalMapping(rules))
     }
 
     /// Maps a subject to its user name, or to `None` if no rule matches. A rule that takes too long is an
@@ -53,41 +69,6 @@ impl PrincipalMapping {
         }
         Ok(None)
     }
-}
-
-/// Parses a comma-separated list of rules. `compile` determines the dialect of their patterns.
-fn parse_rules(
-    text: &str,
-    compile: fn(&str) -> Result<JavaPattern, PatternError>,
-) -> Result<Vec<Rule>, SetupError> {
-    // The groups are the pattern, the replacement and the case flag. DEFAULT has none.
-    // Kafka ignores empty rules, and a slash after the case flag.
-    let syntax = r"^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)/?)\s*(?:,[\s,]*|$)";
-    let syntax = Regex::new(syntax).expect("a valid expression");
-
-    let mut rules = Vec::new();
-    let mut rest = text.trim();
-    while !rest.is_empty() {
-        let rule = syntax.captures(rest).ok_or_else(|| {
-            SetupError::invalid(KEY, format!("expected DEFAULT or RULE:pattern/replacement/[LU] at {rest}"))
-        })?;
-        rest = &rest[rule[0].len()..];
-        rules.push(match rule.get(1).map(|source| source.as_str()) {
-            None => Rule::Default,
-            Some(source) => Rule::Replace {
-                pattern: compile(source)
-                    .map(Box::new)
-                    .map_err(|error| SetupError::invalid(KEY, format!("{source} is invalid: {error}")))?,
-                replacement: rule[2].to_owned(),
-                change_case: match &rule[3] {
-                    "L" => str::to_lowercase,
-                    "U" => str::to_uppercase,
-                    _ => str::to_owned,
-                },
-            },
-        });
-    }
-    Ok(rules)
 }
 
 #[cfg(test)]
@@ -121,10 +102,10 @@ mod tests {
     }
 
     #[test]
-    fn users_of_released_versions_still_log_in() {
-        assert_eq!(user(r"RULE:^CN=(\w+)$/$1/", "CN=jürgen").as_deref(), Some("jürgen"));
-        assert_eq!(user(r"RULE:^CN=(?P<n>[[:alpha:]]+)$/${n}/", "CN=bob").as_deref(), Some("bob"));
-        assert_eq!(user(r"RULE:^CN=(\w+).*$/$1/", "CN=adminö").as_deref(), Some("adminö"));
-        assert_eq!(user("RULE:.*/everyone/", "CN=bob").as_deref(), Some("everyone"));
+    fn a_subject_maps_to_the_user_that_kafka_gives_it() {
+        assert_eq!(user(r"RULE:^CN=(\w+)$/$1/", "CN=jürgen"), None);
+        assert_eq!(user(r"RULE:^CN=(\w+).*$/$1/", "CN=adminö").as_deref(), Some("admin"));
+        assert_eq!(user(r"RULE:^CN=(\p{L}+)$/$1/", "CN=jürgen").as_deref(), Some("jürgen"));
+        PrincipalMapping::parse(r"RULE:^CN=(?P<n>\w+)$/${n}/").expect_err("not Java's syntax");
     }
 }

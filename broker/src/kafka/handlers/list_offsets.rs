@@ -189,7 +189,7 @@ fn look_up(
     let isolation = reader.isolation();
     let (result, log_end) = {
         let core = hosted.lock();
-        let result = core.replica.list_offsets_with(epoch, spec, reader == Reader::Debugger, isolation);
+        let result = core.replica.list_offsets(epoch, spec, reader == Reader::Debugger, isolation);
         (result, core.replica.bounds().map(|bounds| bounds.log_end))
     };
     if matches!(query, Query::Tier) && !matches!(result, ListOffsetsResult::Refused(_)) {

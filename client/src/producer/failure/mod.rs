@@ -57,6 +57,7 @@ pub enum AttemptOutcome {
 
 /// A delivery attempt.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Attempt {
     /// When it ended.
     pub at: SystemTime,
@@ -172,6 +173,7 @@ pub enum GaveUp {
 
 /// The last known state of the partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PartitionState {
     /// Its leader.
     pub leader: Option<BrokerId>,

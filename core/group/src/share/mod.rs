@@ -30,7 +30,6 @@
 mod acknowledgements;
 mod acquisition;
 mod assignor;
-mod deprecated;
 mod fetched;
 mod group;
 mod leader;

@@ -146,14 +146,6 @@ impl<H: Clone> LogManager<H> {
         next_due.unwrap_or(now.after(RETRY_INTERVAL)).max(now)
     }
 
-    /// Like [`LogManager::maintain`], and also does all syncs and unlinks on the calling thread.
-    #[deprecated(note = "call `maintain`, and `sync_next` and `remove_next` on other threads")]
-    pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
-        let next = self.maintain(rt);
-        while self.sync_next(rt) || self.remove_next(rt) {}
-        next
-    }
-
     /// Runs a task. It is dropped if the replica is gone, and postponed if the replica waits for the disk.
     fn run_task(&self, rt: &impl Runtime<Handle = H>, task: Task, at: TopicPartition) {
         let Some(hosted) = self.hosted(at) else { return };

@@ -82,22 +82,6 @@ impl Bucket {
         self.used = (self.used + amount / self.rate.0).min(self.burst + MAX_THROTTLE_SECONDS);
         self.throttle_time()
     }
-
-    /// Charges for an amount only if it fits into the burst. An amount above the burst fits once the bucket
-    /// is empty.
-    ///
-    /// # Errors
-    /// Returns the time to wait until the amount fits.
-    #[deprecated(note = "fetches are measured by `Window::try_charge`")]
-    pub fn try_charge(&mut self, amount: f64) -> Result<(), Duration> {
-        let cost = (amount / self.rate.0).min(self.burst);
-        let wait = throttle_time(self.used + cost - self.burst);
-        if !wait.is_zero() {
-            return Err(wait);
-        }
-        self.charge(amount);
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -141,16 +125,6 @@ mod tests {
             let written = rate(|bucket| (size, bucket.charge(size)));
             assert!((written - 1000.0).abs() < 1.0, "{written} in writes of {size}");
         }
-    }
-
-    #[test]
-    #[expect(deprecated)]
-    fn a_refused_amount_is_not_charged() {
-        let mut bucket = bucket(1000.0);
-        assert_eq!(bucket.try_charge(8000.0), Ok(()));
-        assert_eq!(bucket.try_charge(5000.0), Err(Duration::from_secs(3)));
-        assert_eq!(bucket.try_charge(5000.0), Err(Duration::from_secs(3)));
-        assert_eq!(bucket.try_charge(2000.0), Ok(()));
     }
 
     #[test]

@@ -243,6 +243,9 @@ impl Resolved {
     pub(super) fn conflicts(&self) -> Vec<String> {
         let mut conflicts = Vec::new();
         let roles = self.roles();
+        if roles.broker {
+            conflicts.extend(self.check_cordoned_dirs(&self.get(keys::CORDONED_LOG_DIRS)).err());
+        }
         if !roles.broker && !roles.controller {
             conflicts.push(
                 "process.roles is missing: set it to broker, controller or broker,controller".to_owned(),

@@ -80,9 +80,6 @@ key_table! {
         .text("How many fetches each fetcher thread keeps in flight. 1 matches Kafka; raise it on a follower \
                that is far from its leaders.")
         => MINIKAFKA_REPLICA_FETCH_MAX_IN_FLIGHT: Key<usize>;
-    key("minikafka.replica.fetch.max.outstanding", Int, Some("1"), Between(1, 64), ReadOnly, Implemented)
-        .text("Deprecated name of minikafka.replica.fetch.max.in.flight, which takes precedence.")
-        => MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING: Key<usize>;
     key("minikafka.replica.fetcher.spread", String, Some("even"), OneOf(&["even", "kafka"]), ReadOnly,
         Implemented)
         .text("How partitions are assigned to fetcher threads: evenly, or by Kafka's hash, which can leave \

@@ -4,15 +4,14 @@ mod log_start_checksum;
 pub(crate) mod names;
 mod shutdown_marker;
 
-use names::DirectoryKind;
-pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
-use strum::VariantArray;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use minikafka_model::{ClusterId, Offset, PartitionIndex, TopicId, TopicPartition, Uuid, WallMs};
+use names::DirectoryKind;
+pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
+use strum::VariantArray;
 
 use crate::checkpoint::{
     CheckpointName, CleanShutdown, FileWrite, LOG_START_CHECKPOINT, META_PROPERTIES, MetaProperties,
@@ -553,12 +552,6 @@ impl LogDirectory {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error).at(DiskOp::Remove, dir),
             _ => Ok(()),
         }
-    }
-
-    /// The earlier name of [`LogDirectory::remove_directory`].
-    #[deprecated(note = "renamed to `remove_directory`")]
-    pub fn remove_folder(&self, dir: &Path) -> Result<(), LogError> {
-        self.remove_directory(dir)
     }
 
     /// Merges `entries` into a checkpoint. An offset of `None` removes the partition. Partitions that are not

@@ -1,7 +1,6 @@
 //! Decodes the files of a log directory for `log dump` and for tests. Field names follow Kafka's dump tool.
 
 mod contents;
-mod deprecated;
 mod export;
 mod files;
 mod merge;
@@ -10,24 +9,22 @@ mod salvage;
 #[cfg(test)]
 mod tests;
 
-pub use contents::{
-    BatchDump, CheckpointEntry, ControlDump, EpochDump, FileDump, IndexDump, OffsetIndexEntry, ProducerDump,
-    RecordDump, TimeIndexEntry, TransactionIndexEntry,
-};
-pub use deprecated::*;
-pub use export::{ExportCounts, export};
-pub use files::{batch_files, is_set_aside, is_torn, partition_of};
-pub use merge::Skipped;
-pub use salvage::{SalvageReader, Salvaged, offset_in_name};
-
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use contents::{
+    BatchDump, CheckpointEntry, ControlDump, EpochDump, FileDump, IndexDump, OffsetIndexEntry, ProducerDump,
+    RecordDump, TimeIndexEntry, TransactionIndexEntry,
+};
+pub use export::{ExportCounts, export};
+pub use files::{batch_files, is_set_aside, is_torn, partition_of};
+pub use merge::Skipped;
 use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 use minikafka_model::config::HIDDEN;
+pub use salvage::{SalvageReader, Salvaged, offset_in_name};
 
 use crate::aborted::ENTRY_BYTES as TRANSACTION_ENTRY_BYTES;
 use crate::checkpoint::{

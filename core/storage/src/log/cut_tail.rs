@@ -195,29 +195,6 @@ impl Log {
     fn remove_copies(&self, plan: &SavePlan) {
         plan.copies.iter().for_each(|(_, path)| drop(self.disk.remove_file(path)));
     }
-
-    /// Copies the batches from `from` on to `*.torn` files, if there is space, and then runs `truncate`.
-    ///
-    /// # Errors
-    /// A disk operation fails, or `truncate` does.
-    #[deprecated(note = "use `Log::cut`")]
-    pub fn keep_truncated(
-        &mut self,
-        from: Offset,
-        truncate: impl FnOnce(&mut Log) -> Result<Truncated, LogError>,
-    ) -> Result<Truncated, LogError> {
-        let mut plan = SavePlan::default();
-        for part in self.tail_parts_from(from)? {
-            let path = unused_path(&part.segment, part.offset)?;
-            plan.copies.push((part, path));
-        }
-        self.make_copies(&mut plan)?;
-        truncate(self).inspect_err(|error| {
-            if error.is_resource_exhaustion() {
-                self.remove_copies(&plan);
-            }
-        })
-    }
 }
 
 /// Whether the error is a full disk. A lack of file descriptors does not count: it is temporary, so the cut

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::each_api;
-use crate::support::{Exchange, exchanges, fields_of, hex, response_body_at};
 use bytes::Bytes;
 use minikafka_wire::{
     APIS, ApiKey, Direction, Request, RequestFrame, RequestHeader, RequestRefusal, api, decode_response,
     encode_request, encode_response,
 };
+
+use crate::each_api;
+use crate::support::{Exchange, exchanges, fields_of, hex, response_body_at};
 
 #[test]
 fn every_version_we_speak_was_recorded() {
@@ -59,7 +60,7 @@ fn whole_frames(key: ApiKey, version: i16, correlation_id: i32, request: &Bytes,
         ($($key:ident $module:ident $request:ident $response:ident,)*) => {
             match key {$(
                 ApiKey::$key => check_frames::<minikafka_wire::$module::$request>(version, correlation_id, request, response),
-            )*}
+            )* _ => panic!("each_api lacks {key}"), }
         };
     }
     each_api!(check);

@@ -221,8 +221,7 @@ impl TokenRetriever {
     }
 
     /// Makes a renewal due within a second. Call it when a broker has refused the current token.
-    #[allow(clippy::unused_async, reason = "the signature is released")]
-    pub async fn expire(&self) {
+    pub fn expire(&self) {
         let soon = Instant::now() + MIN_REQUEST_INTERVAL;
         // Never postpone the next request. `None` means at once, and is less than any `Some`.
         self.cache.send_modify(|cache| cache.next_request = cache.next_request.min(Some(soon)));
@@ -432,7 +431,7 @@ mod tests {
         assert_eq!(token_after(HOUR, &retriever).await, Ok(1));
         assert_eq!(token_after(4 * HOUR, &retriever).await, Ok(1));
         assert_eq!(token_after(HOUR, &retriever).await, Ok(2));
-        retriever.expire().await;
+        retriever.expire();
         assert_eq!(token_after(MIN_REQUEST_INTERVAL, &retriever).await, Ok(3));
     }
 

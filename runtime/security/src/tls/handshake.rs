@@ -56,12 +56,6 @@ impl From<io::Error> for HandshakeError {
     }
 }
 
-/// Whether the first bytes from a peer start a TLS alert or handshake record.
-pub fn is_tls_record(first: &[u8]) -> bool {
-    // A record starts with its type, 0x15 for an alert or 0x16 for a handshake, and the major version 3.
-    matches!(first, [0x15 | 0x16, 0x03, ..])
-}
-
 /// Performs the client's handshake. With TLS 1.3, the first read reports a rejected client certificate.
 ///
 /// # Errors

@@ -19,6 +19,6 @@ mod verifier;
 pub(crate) use certificate::date;
 pub use certificate::{is_version_1, subject};
 pub(crate) use handshake::explain_rejection;
-pub use handshake::{HandshakeError, accept, connect, is_tls_record};
+pub use handshake::{HandshakeError, accept, connect};
 pub use listener::ListenerTls;
 pub use settings::{ClientAuth, TlsSettings};

@@ -303,13 +303,15 @@ fn serve_partition(
     }
     let served = Served::other(&response);
     match response {
-        FollowerFetchResult::Read { plan, bounds } => match plan.run() {
-            Ok(read) => (Served::read(&read, bounds), data(read.batches, bounds)),
-            Err(error) => {
-                rt.logs.replica_error(rt, &handle, &error);
-                refuse(NotServed::Offline)
+        FollowerFetchResult::Read { plan, bounds } => {
+            match plan.run(minikafka_replication::Isolation::ReadUncommitted, None) {
+                Ok((read, _)) => (Served::read(&read, bounds), data(read.batches, bounds)),
+                Err(error) => {
+                    rt.logs.replica_error(rt, &handle, &error);
+                    refuse(NotServed::Offline)
+                }
             }
-        },
+        }
         FollowerFetchResult::News { bounds } => (served, data(Vec::new(), bounds)),
         FollowerFetchResult::Diverging(divergence) => (served, Some(FetchResponse::Diverging(divergence))),
         FollowerFetchResult::OutOfRange => (served, Some(FetchResponse::Error(ErrorCode::OffsetOutOfRange))),

@@ -62,10 +62,10 @@ impl Broker {
         let limit = ReadLimit { max_bytes: 4000, at_least_one: true };
         let request =
             ConsumerFetch { leader_epoch: None, position, last_epoch: None, follower_may_serve: true, limit };
-        let response = handle.replica.borrow().consumer_fetch(&request);
+        let response = handle.replica.borrow().consumer_fetch(&request, Isolation::ReadUncommitted);
         match response {
             ConsumerFetchResult::Read { plan, .. } => {
-                respond(match plan.run_with(Isolation::ReadUncommitted, Some(&self.tail_cache)) {
+                respond(match plan.run(Isolation::ReadUncommitted, Some(&self.tail_cache)) {
                     Ok((read, _)) => ReadResult::Records {
                         records: read.batches.into_iter().flat_map(records::decode).collect(),
                         end: read.end,

@@ -113,12 +113,14 @@ impl Broker {
             follower_may_serve: false,
             limit,
         };
-        let result = handle.replica.borrow().consumer_fetch(&fetch);
+        let result =
+            handle.replica.borrow().consumer_fetch(&fetch, minikafka_replication::Isolation::ReadUncommitted);
         let batches = match result {
             ConsumerFetchResult::Read { plan, .. } => {
-                let read =
-                    plan.run().inspect_err(|error| self.rt.logs.replica_error(&self.rt, &handle, error));
-                LogBatch::split(read.or(Err(ErrorCode::KafkaStorageError))?.batches, &[])
+                let read = plan
+                    .run(minikafka_replication::Isolation::ReadUncommitted, None)
+                    .inspect_err(|error| self.rt.logs.replica_error(&self.rt, &handle, error));
+                LogBatch::split(read.or(Err(ErrorCode::KafkaStorageError))?.0.batches, &[])
             }
             ConsumerFetchResult::OutOfRange(bounds) => {
                 leader.fit_to_log(now, SessionPartition { key, at }, epoch, bounds.log_start..bounds.log_end);

@@ -32,6 +32,9 @@ mod survival;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use durability::Durability;
+use fencing::Fencing;
+use groups::GroupChecker;
 use minikafka_history::{Anomaly, History, Report};
 use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
@@ -39,6 +42,9 @@ use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, To
 use minikafka_raft::Entry;
 use minikafka_replication::{ListOffsetsResult, OffsetSpec, Reason, Replica, ReplicaEvent, Severity};
 use minikafka_storage::{PARTITION_METADATA, SimDisk};
+pub(crate) use quorum::QuorumChecker;
+pub(crate) use retention::MAX_STALENESS;
+use survival::Survivors;
 
 use crate::admin::{self, ARCHIVE, has_plain_records};
 use crate::broker::Broker;
@@ -46,12 +52,6 @@ use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observatio
 use crate::coverage::Event;
 use crate::records::Record;
 use crate::setup::SHARE_DELIVERY_LIMIT;
-use durability::Durability;
-use fencing::Fencing;
-use groups::GroupChecker;
-pub(crate) use quorum::QuorumChecker;
-pub(crate) use retention::MAX_STALENESS;
-use survival::Survivors;
 
 struct Partition {
     name: String,
@@ -122,7 +122,12 @@ fn awaits_followers(replica: &Replica) -> bool {
 fn check_latest_offset(leader: &Replica, committed: Offset) -> Checked {
     // A log with a bad batch reaches its checkpoint, and cannot know what a power loss took beyond that.
     let is_damaged = leader.damage().is_some_and(|damage| damage.severity == Severity::ReadOnly);
-    match leader.list_offsets(None, OffsetSpec::Latest, false) {
+    match leader.list_offsets(
+        None,
+        OffsetSpec::Latest,
+        false,
+        minikafka_replication::Isolation::ReadUncommitted,
+    ) {
         ListOffsetsResult::At { offset, .. } if offset < committed && !is_damaged => {
             Err(format!("the latest offset went back from {committed} to {offset}"))
         }

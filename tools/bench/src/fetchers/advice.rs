@@ -191,7 +191,7 @@ pub(super) fn advise(cells: &[CellResult], system: System) -> Vec<Advice> {
     let advice = |curve: &Vec<&CellResult>| {
         let cell = recommended(curve, system);
         Advice {
-            conditions: cell.conditions_in_kib(),
+            conditions: cell.conditions(),
             threads: cell.threads,
             in_flight: cell.in_flight,
             disturbed: disturbing_load(curve).is_some(),

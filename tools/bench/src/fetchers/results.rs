@@ -83,16 +83,7 @@ impl CellResult {
 
     /// Names the parameters other than threads and fetches in flight.
     pub(super) fn conditions(&self) -> String {
-        self.conditions_with(&self.fetch_size())
-    }
-
-    /// Like [`Self::conditions`], but with the size always in KiB. This text goes into the JSON output, where
-    /// other programs may match on its exact form.
-    pub(super) fn conditions_in_kib(&self) -> String {
-        self.conditions_with(&format!("{} KiB responses", self.response_bytes / 1024))
-    }
-
-    fn conditions_with(&self, fetch_size: &str) -> String {
+        let fetch_size = self.fetch_size();
         let hash = if self.is_hashed() { ", Kafka's hash" } else { "" };
         format!("{} ms, {} partitions, {fetch_size}{hash}", self.rtt_ms, self.partitions)
     }

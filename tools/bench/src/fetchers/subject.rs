@@ -11,7 +11,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use minikafka_client::{BrokerId, Client, ConfigChange, ConfigResource, ErrorCode, NewTopic, PartitionIndex};
+use minikafka_client::{
+    BrokerId, Client, ConfigChange, ConfigResource, ErrorCode, FactorChange, NewTopic, PartitionIndex,
+};
 use minikafka_command::{Failure, Kind, Outcome, errln, explained};
 use minikafka_node::Proxy;
 use tokio::time::Instant;
@@ -236,7 +238,7 @@ impl Subject {
         let target =
             |p| ((self.topic(), PartitionIndex(p)), Some(self.replicas(p, follower).map(BrokerId).collect()));
         let targets: Vec<_> = (0..self.partitions).map(target).collect();
-        for (_, result) in self.client.admin().alter_reassignments(&targets).await? {
+        for (_, result) in self.client.admin().alter_reassignments(&targets, FactorChange::Allow).await? {
             result.map_err(|error| Failure::kafka(error.code, &error))?;
         }
         Ok(())
@@ -248,7 +250,7 @@ impl Subject {
         // added.
         let cancel: Vec<_> =
             (0..self.partitions).map(|p| ((self.topic(), PartitionIndex(p)), None)).collect();
-        for (_, result) in self.client.admin().alter_reassignments(&cancel).await? {
+        for (_, result) in self.client.admin().alter_reassignments(&cancel, FactorChange::Allow).await? {
             if let Err(error) = result
                 && error.code != ErrorCode::NoReassignmentInProgress
             {

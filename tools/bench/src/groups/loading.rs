@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use minikafka_client::{ElectionType, ErrorCode, PartitionIndex};
+use minikafka_client::{ElectionType, ErrorCode, FactorChange, PartitionIndex};
 use minikafka_command::{Failure, Outcome, errln};
 
 use super::subject::{LOADED_PARTITION, OFFSETS_TOPIC, Subject, group_ids, offsets, with_timeout};
@@ -46,7 +46,9 @@ pub(super) async fn measure_ms(subject: &Subject, total: usize) -> Outcome<f64> 
     let mut replicas: Vec<_> = admin.describe_cluster().await?.nodes.into_keys().collect();
     replicas.sort_by_key(|id| *id <= leader);
     let next = replicas[0];
-    for (_, result) in admin.alter_reassignments(&[(key.clone(), Some(replicas))]).await? {
+    for (_, result) in
+        admin.alter_reassignments(&[(key.clone(), Some(replicas))], FactorChange::Allow).await?
+    {
         result.map_err(Failure::error)?;
     }
 

@@ -158,6 +158,7 @@ impl<'a> Injector<'a> {
             direction: Direction::Out,
             action: Action::Delay,
             delay_ms: LINK_DELAY_MS,
+            bytes_per_s: None,
             for_ms: LINK_FAULT_DURATION_MS,
         };
         let fault_id = self.inject(leader, &slow_link).await?;

@@ -319,6 +319,7 @@ impl<'a> Injector<'a> {
             direction: Direction::Both,
             action: Action::Drop,
             delay_ms: 0,
+            bytes_per_s: None,
             for_ms: 2 * SETUP_TIMEOUT.as_millis() as u64,
         };
         self.inject(leader, &cut).await?;

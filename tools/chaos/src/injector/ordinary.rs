@@ -208,6 +208,7 @@ impl Injector<'_> {
             direction: Direction::Both,
             action: Action::Hold,
             delay_ms: 0,
+            bytes_per_s: None,
             for_ms,
         };
         try_join_all(self.cluster.nodes().iter().map(|node| self.inject(node, &hold))).await.map(drop)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minikafka_client::{
     Admin, BrokerError, BrokerId, ConfigChange, ConfigResource, Error as ClientError, ErrorCode,
-    MorePartitions, PartitionIndex,
+    FactorChange, MorePartitions, PartitionIndex,
 };
 
 use super::Workload;
@@ -148,7 +148,7 @@ impl Workload<'_> {
     pub(crate) async fn reassign(&self, admin: &Admin, topic: &str, replicas: &[i32]) -> Result<(), Pending> {
         let replicas = replicas.iter().copied().map(BrokerId).collect();
         let request = [((topic.to_owned(), PartitionIndex(0)), Some(replicas))];
-        accepted(admin.alter_reassignments(&request).await, None)?;
+        accepted(admin.alter_reassignments(&request, FactorChange::Allow).await, None)?;
         self.recorder.lock().verdict.reassignments += 1;
         Ok(())
     }

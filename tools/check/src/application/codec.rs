@@ -41,13 +41,12 @@ impl Codec {
             None if !value.is_empty() => {
                 let formats = &launcher.options.formats;
                 let origin = Origin { topic: &record.topic, part: "value", headers: &record.headers };
-                let decoded = formats.codec.decode_from(origin, &formats.output_value, value).await.map_err(
-                    |error| {
+                let decoded =
+                    formats.codec.decode(origin, &formats.output_value, value).await.map_err(|error| {
                         Error::Inconclusive(format!(
                             "cannot decode an output value (--output-value-format): {error}"
                         ))
-                    },
-                )?;
+                    })?;
                 Ok(decoded.map_or_else(|| value.clone(), |it| it.text.into()))
             }
             _ => Ok(value.clone()),
@@ -60,7 +59,7 @@ impl Codec {
         let key = record.key.clone().unwrap_or_default();
         let origin = Origin { topic: &record.topic, part: "key", headers: &record.headers };
         let formats = &launcher.options.formats;
-        let decoded = formats.codec.decode_from(origin, &formats.output_key, &key).await;
+        let decoded = formats.codec.decode(origin, &formats.output_key, &key).await;
         decoded.ok().flatten().map_or(key, |it| it.text.into())
     }
 

@@ -75,7 +75,7 @@ impl Converter {
 
     fn read_part(&self, part: &'static str, bytes: &[u8]) -> Result<Decoded, Error> {
         let origin = Origin { topic: TOPIC, part, headers: &[] };
-        let decoded = self.runtime.block_on(self.codec.decode_from(origin, &self.format, bytes))?;
+        let decoded = self.runtime.block_on(self.codec.decode(origin, &self.format, bytes))?;
         Ok(decoded.expect("the format leaves the bytes as they are"))
     }
 

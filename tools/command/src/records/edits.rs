@@ -232,7 +232,7 @@ impl Edit<'_> {
     }
 
     async fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
-        self.codec.decode_from(self.origin, self.format, bytes).await.ok().flatten()
+        self.codec.decode(self.origin, self.format, bytes).await.ok().flatten()
     }
 
     /// Compares a field of the line with what `consume` prints there. An absent field counts as the same.

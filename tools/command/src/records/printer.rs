@@ -66,7 +66,7 @@ impl Printer {
 
     async fn decode(&self, origin: Origin<'_>, format: &Format, bytes: Option<&Bytes>) -> Decoding {
         match bytes {
-            Some(bytes) => self.codec.decode_from(origin, format, bytes).await,
+            Some(bytes) => self.codec.decode(origin, format, bytes).await,
             None => Ok(None),
         }
     }

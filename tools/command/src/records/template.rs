@@ -144,24 +144,20 @@ fn placeholder(letter: char) -> Result<Piece, String> {
 #[cfg(test)]
 mod tests {
     use minikafka_client::Header;
-    use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, WallMs};
+    use minikafka_model::{LeaderEpoch, WallMs};
 
     use super::*;
 
     fn record() -> ConsumerRecord {
-        ConsumerRecord {
-            topic: "orders".into(),
-            partition: PartitionIndex(2),
-            offset: Offset(17),
-            timestamp: WallMs(5),
-            leader_epoch: Some(LeaderEpoch(3)),
-            key: None,
-            value: Some("wörld".into()),
-            headers: vec![
-                Header { key: "a".into(), value: Some("1".into()) },
-                Header { key: "b".into(), value: None },
-            ],
-        }
+        let mut record = ConsumerRecord::new("orders", 2, 17);
+        record.timestamp = WallMs(5);
+        record.leader_epoch = Some(LeaderEpoch(3));
+        record.value = Some("wörld".into());
+        record.headers = vec![
+            Header { key: "a".into(), value: Some("1".into()) },
+            Header { key: "b".into(), value: None },
+        ];
+        record
     }
 
     fn filled(template: &str) -> String {

@@ -35,11 +35,10 @@ pub(super) async fn describe(admin: &Admin, args: &ParsedOptions) -> Result<(), 
         } else if args.has("state") {
             state(&group, verbose);
         } else {
-            let (rows, timeout) =
-                admin.group_lag_and_timeout(&group).await.map_err(failed("listConsumerGroupOffsets"))?;
-            offsets(&group, rows, verbose);
+            let lag = admin.group_lag(&group).await.map_err(failed("listConsumerGroupOffsets"))?;
+            offsets(&group, lag.partitions, verbose);
             // The table is printed even if the lookup of some end offsets timed out.
-            if let Some(error) = timeout {
+            if let Some(error) = lag.timeout {
                 return Err(failed("listOffsets")(error).into());
             }
         }

@@ -63,8 +63,7 @@ pub(super) async fn partitions(
         }
         for topic in admin.describe_topics(&[text.to_owned()]).await.map_err(failed("describeTopics"))? {
             if let Some(code) = topic.error {
-                return Err(Exception::of_broker(&BrokerError { code, number: code.code(), message: None })
-                    .in_a_future());
+                return Err(Exception::of_broker(&BrokerError::new(code, None)).in_a_future());
             }
             selected.extend(topic.partitions.keys().map(|index| (text.to_owned(), index.0)));
         }

@@ -68,11 +68,8 @@ async fn by_id(
     internal: bool,
 ) -> Result<Vec<TopicDescription>, Exception> {
     let all = find(admin, None, internal).await?;
-    let found: Vec<TopicDescription> = all
-        .into_iter()
-        .filter(|topic| topic.id == Some(id))
-        .map(|view| TopicDescription { view, eligible: None })
-        .collect();
+    let found: Vec<TopicDescription> =
+        all.into_iter().filter(|topic| topic.id == Some(id)).map(TopicDescription::from).collect();
     if found.is_empty() && !args.has("if-exists") {
         return Err(Exception::illegal_argument(format!("TopicId '{id}' does not exist as expected")));
     }

@@ -261,7 +261,7 @@ async fn search_scope(admin: &Admin, args: &Args) -> Result<Vec<TopicPartition>,
     let mut scope = Vec::new();
     for topic in &topics {
         if let Some(code) = topic.error {
-            let cause = Exception::of_broker(&BrokerError { code, number: code.code(), message: None });
+            let cause = Exception::of_broker(&BrokerError::new(code, None));
             return Err(failure(&format!("describe {} topics", topics.len()), &cause));
         }
         let all = topic.partitions.values();

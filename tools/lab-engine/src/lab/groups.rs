@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use minikafka_client::{Admin, BrokerId, ElectionType, ErrorCode, GroupMember, PartitionIndex};
+use minikafka_client::{Admin, BrokerId, ElectionType, ErrorCode, FactorChange, GroupMember, PartitionIndex};
 use minikafka_lab::{GroupAction, GroupOutcome, View};
 use minikafka_request_rules::ClientFaults;
 use minikafka_watch::partition_key;
@@ -112,10 +112,12 @@ async fn elect_as_preferred(
     let mut reordered = original.clone();
     // The sort is stable, so `to` comes first and the others keep their order.
     reordered.sort_by_key(|id| id.0 != to);
-    all_accepted(admin.alter_reassignments(&[(partition.clone(), Some(reordered))]).await?)?;
+    all_accepted(
+        admin.alter_reassignments(&[(partition.clone(), Some(reordered))], FactorChange::Allow).await?,
+    )?;
 
     // The order is restored even if the election fails.
     let elected = admin.elect_leaders(ElectionType::Preferred, Some(std::slice::from_ref(&partition))).await;
-    all_accepted(admin.alter_reassignments(&[(partition, Some(original))]).await?)?;
+    all_accepted(admin.alter_reassignments(&[(partition, Some(original))], FactorChange::Allow).await?)?;
     all_accepted(elected?)
 }

@@ -1,8 +1,7 @@
 //! Lists, describes and deletes consumer groups for the web UI, and resets their offsets.
 //!
 //! The lags come from the offsets that the hub has polled, and the members from the group's coordinator. A
-//! response also says why a group may be stuck, in two forms: the *findings* of a broker's `explain`, and the
-//! older *obstacles* (see `obstacles.rs`).
+//! response also says why a group may be stuck, with the findings of a broker's `explain`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +17,6 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::findings::{self, ClusterFindings};
-use super::obstacles::{self, Obstacle, Obstructed};
 use super::{Listing, Page, QUERY_TIMEOUT, connect, topics, within};
 
 /// The number of samples in a row of the list.
@@ -53,7 +51,6 @@ struct ListedGroup {
     /// The lag of each sample in `history`.
     trend: Vec<i64>,
     history: Vec<Sample>,
-    obstacles: Vec<Obstructed>,
     problem: Option<Finding>,
 }
 
@@ -70,7 +67,6 @@ pub(crate) struct Details {
     rebalances: Vec<Rebalance>,
     /// A broker's `explain`, with its findings.
     diagnosis: Option<Value>,
-    obstacles: Vec<Obstructed>,
     history: Vec<Sample>,
     partitions: Page<Partition<String>>,
 }
@@ -93,14 +89,13 @@ struct Partition<Name> {
     high_watermark: Option<i64>,
     lag: Option<i64>,
     member: Option<Name>,
-    obstacle: Option<Obstacle>,
 }
 
 impl Partition<&str> {
     fn into_owned(self) -> Partition<String> {
-        let Partition { topic, partition, committed, high_watermark, lag, member, obstacle } = self;
+        let Partition { topic, partition, committed, high_watermark, lag, member } = self;
         let member = member.map(str::to_owned);
-        Partition { topic: topic.to_owned(), partition, committed, high_watermark, lag, member, obstacle }
+        Partition { topic: topic.to_owned(), partition, committed, high_watermark, lag, member }
     }
 }
 
@@ -174,32 +169,11 @@ fn select(state: &State, cluster_findings: Option<&Findings>, listing: &Listing)
             group: group.clone(),
             trend: recent.iter().map(|it| it.lag).collect(),
             history: recent.to_vec(),
-            obstacles: listed_obstacles(state, group, cluster_findings),
             problem: cluster_findings.and_then(|it| findings::worst_problem(it, group)).cloned(),
         }
     });
     let shared_problem = cluster_findings.and_then(|it| findings::shared_problems(it).next()).cloned();
     Groups { page, totals, checked: cluster_findings.is_some_and(findings::is_complete), shared_problem }
-}
-
-fn summarize_obstacles(rows: &[Partition<&str>]) -> Vec<Obstructed> {
-    obstacles::summarize(rows.iter().map(|row| (row.topic, row.partition, row.obstacle)))
-}
-
-/// The obstacles of a group in the list. The list does not fetch each group's assignment, so it takes the
-/// partitions without an owner from the findings.
-fn listed_obstacles(state: &State, group: &GroupLag, cluster_findings: Option<&Findings>) -> Vec<Obstructed> {
-    let mut listed = summarize_obstacles(&partitions(state, group, None));
-    let mut of_group = cluster_findings
-        .iter()
-        .flat_map(|it| &it.findings)
-        .filter(|it| it.group.as_ref() == Some(&group.group));
-    if let Some(finding) = of_group.find(|it| it.code == "partitions_unassigned")
-        && let Some((topic, partition)) = finding.topic.clone().zip(finding.partition)
-    {
-        listed.push(Obstructed { code: Obstacle::Unassigned, count: finding.partitions, topic, partition });
-    }
-    listed
 }
 
 /// Looks up a group, and polls the nodes again if it is not known yet.
@@ -247,12 +221,9 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<D
         Member { status: member.clone(), partitions, lag }
     });
 
-    // Summarize before sorting, so that an obstacle names its first partition whatever the order of the page.
-    let obstacles = summarize_obstacles(&rows);
     listing.sort(&mut rows, |it, column| if column == "lag" { Some(it.lag? as f64) } else { None });
     Ok(Details {
         unknown_lags: rows.iter().filter(|it| it.lag.is_none()).count(),
-        obstacles,
         coordinator: group.coordinator,
         group,
         protocol: status.as_ref().map(|it| it.group_type),
@@ -297,19 +268,12 @@ fn partitions<'a>(
     }
 
     // During a rebalance, it is normal for a partition to have no owner.
-    let is_stable = description.is_some_and(|it| it.state == "Stable");
-    let add_lag_and_obstacle = |((topic, partition), row): ((&'a str, i32), Partition<&'a str>)| {
+    let add_lag = |((topic, partition), row): ((&'a str, i32), Partition<&'a str>)| {
         let log = led(&state.observed, &state.view, &partition_key(topic, partition));
         let lag = log.zip(row.committed).map(|(log, at)| log.high_watermark.saturating_sub(at).max(0));
-        let obstacle = obstacles::of_partition(
-            state,
-            (topic, partition),
-            row.committed,
-            is_stable && row.member.is_none(),
-        );
-        Partition { topic, partition, high_watermark: log.map(|it| it.high_watermark), lag, obstacle, ..row }
+        Partition { topic, partition, high_watermark: log.map(|it| it.high_watermark), lag, ..row }
     };
-    rows.into_iter().map(add_lag_and_obstacle).collect()
+    rows.into_iter().map(add_lag).collect()
 }
 
 /// Previews or applies a reset of the offsets of group `id`.

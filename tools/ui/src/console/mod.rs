@@ -5,7 +5,6 @@
 pub(crate) mod clients;
 pub(crate) mod findings;
 pub(crate) mod groups;
-mod obstacles;
 pub(crate) mod produce;
 mod record_count;
 pub(crate) mod records;
@@ -13,13 +12,12 @@ pub(crate) mod topics;
 
 use std::time::Duration;
 
+pub use clients::OWN_CLIENTS;
 use minikafka_command::{Brokers, QueryConnection};
 use minikafka_lab_engine::{Error, Hub};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-
-pub use clients::OWN_CLIENTS;
 
 const TRANSACTION_TOPIC: &str = "__transaction_state";
 const PAGE_ROWS: usize = 50;

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use minikafka_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, Mono, Now, Offset, PartitionEpoch, PartitionIndex, Ticket, TopicId,
     TopicPartition, Uuid, WallMs,
@@ -262,7 +261,13 @@ impl World {
         match response {
             FollowerFetchResult::Read { plan, bounds } => {
                 self.sent_offsets.insert(id, (bounds.high_watermark, bounds.log_start));
-                Some(data(plan.run().expect("readable").batches, bounds))
+                Some(data(
+                    plan.run(minikafka_replication::Isolation::ReadUncommitted, None)
+                        .expect("readable")
+                        .0
+                        .batches,
+                    bounds,
+                ))
             }
             FollowerFetchResult::News { bounds } => {
                 self.sent_offsets.insert(id, (bounds.high_watermark, bounds.log_start));

@@ -13,7 +13,6 @@ use minikafka_replication::{
     ListOffsetsResult, OffsetSpec, Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, Severity,
     StreamId,
 };
-
 use minikafka_storage::{CompactionConfig, LogConfig, Reach, SimFault, SimOp, SyncUpto};
 
 use super::batches::{batch, transcript};
@@ -402,10 +401,18 @@ impl World {
     }
 
     fn consume(&mut self, line: &Line<'_>) {
-        let response = self.replica(line.broker(1)).consumer_fetch(&World::consumer_fetch(line));
+        let response = self
+            .replica(line.broker(1))
+            .consumer_fetch(&World::consumer_fetch(line), minikafka_replication::Isolation::ReadUncommitted);
         self.print(match response {
             ConsumerFetchResult::Read { plan, bounds } => {
-                let records = plan.run().expect("readable").batches.concat().into();
+                let records = plan
+                    .run(minikafka_replication::Isolation::ReadUncommitted, None)
+                    .expect("readable")
+                    .0
+                    .batches
+                    .concat()
+                    .into();
                 format!("{} (hw {})", transcript(&records).join(" "), bounds.high_watermark)
             }
             ConsumerFetchResult::Empty { bounds } => format!("nothing (hw {})", bounds.high_watermark),
@@ -429,6 +436,7 @@ impl World {
             line.number("epoch").map(LeaderEpoch),
             spec,
             false,
+            minikafka_replication::Isolation::ReadUncommitted,
         ) {
             ListOffsetsResult::Lookup(lookup) => lookup.run().expect("readable"),
             response => response,

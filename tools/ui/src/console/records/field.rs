@@ -147,7 +147,7 @@ impl FieldReader {
     /// zero byte and a schema id, and so fails to decode first.
     async fn decode(&self, bytes: &[u8], headers: &[Header]) -> (Option<Decoded>, Option<Error>) {
         let origin = Origin { topic: &self.topic, part: self.part, headers };
-        match self.codec.decode_from(origin, &self.format, bytes).await {
+        match self.codec.decode(origin, &self.format, bytes).await {
             Ok(Some(decoded)) => (Some(decoded), None),
             other if self.format == Format::Auto => (Decoded::guess_integer(bytes), other.err()),
             other => (None, other.err()),
