@@ -1,4 +1,4 @@
-"""This chart, that of the previous release, and a parent for either."""
+"""This chart, those of earlier releases, and a parent for any of them."""
 
 import json
 import shutil
@@ -7,14 +7,16 @@ from pathlib import Path
 
 import pytest
 from cluster import ROOT
-from previous_release import PREVIOUS, Release
+from previous_release import PREVIOUS
 
 DIRECTORY = "packaging/helm/minikafka"
 CHART = ROOT / DIRECTORY
+# The commit of the oldest chart. Kubernetes keeps its ConfigMap and its values through later upgrades.
+CHART_0_3_0 = "0828301"
 
 
-def previous_chart(directory: Path, release: Release = PREVIOUS) -> Path:
-    command = ["git", "archive", "--prefix=previous/", f"{release.commit}:{DIRECTORY}"]
+def previous_chart(directory: Path, commit: str = PREVIOUS.commit) -> Path:
+    command = ["git", "archive", "--prefix=previous/", f"{commit}:{DIRECTORY}"]
     archive = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if archive.returncode != 0:
         pytest.skip("needs the full Git history")

@@ -7,9 +7,9 @@ import subprocess
 import tomllib
 
 import pytest
-from charts import CHART, parent_chart, previous_chart
+from charts import CHART, CHART_0_3_0, parent_chart, previous_chart
 from cluster import ROOT
-from previous_release import LEVEL_1, PREVIOUS
+from previous_release import PREVIOUS
 
 TLS = {"secretName": "tls", "subject": "CN=kafka"}
 WITH_TLS = {"tls": TLS, "metrics": {"secretName": "token"}}
@@ -151,7 +151,7 @@ def with_reused_values(previous, directory):
     return chart
 
 
-@pytest.mark.parametrize("release", [LEVEL_1, PREVIOUS], ids=lambda release: release.version)
+@pytest.mark.parametrize("commit", [CHART_0_3_0, PREVIOUS.commit], ids=["0.3.0", PREVIOUS.version])
 @pytest.mark.parametrize("is_subchart", [False, True])
 @pytest.mark.parametrize(
     "values",
@@ -164,7 +164,7 @@ def with_reused_values(previous, directory):
         },
     ],
 )
-def test_the_previous_values_change_only_the_registration_timeout(tmp_path, values, is_subchart, release):
+def test_the_previous_values_change_only_the_registration_timeout(tmp_path, values, is_subchart, commit):
     def comparable(chart):
         if is_subchart:
             parent = parent_chart(tmp_path / f"parent-{chart.name}", chart, "events")
@@ -181,12 +181,12 @@ def test_the_previous_values_change_only_the_registration_timeout(tmp_path, valu
                 del pod["spec"]["containers"][0]["lifecycle"]
         return json.loads(json.dumps(found).replace(f"{TIMEOUT}=2147483647\\n", ""))
 
-    previous = previous_chart(tmp_path, release)
+    previous = previous_chart(tmp_path, commit)
     assert comparable(CHART) == comparable(previous) == comparable(with_reused_values(previous, tmp_path))
 
 
 def test_a_new_value_works_without_the_new_defaults(tmp_path):
-    reused = with_reused_values(previous_chart(tmp_path, LEVEL_1), tmp_path)
+    reused = with_reused_values(previous_chart(tmp_path, CHART_0_3_0), tmp_path)
     values = {"external": NODE_PORT, "rackFrom": "podLabel", "scaleDown": {"guard": True}}
     assert objects(chart=reused, **values) == objects(**values)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import confluent_kafka
 import images
 import pytest
-from charts import CHART, previous_chart
+from charts import CHART, CHART_0_3_0, previous_chart
 from cluster import BINARY, processes_with
 from confluent_kafka.admin import AdminClient
 from helm_release import (
@@ -29,7 +29,7 @@ from helm_release import (
 )
 from local_kubernetes import NODE, attempt, get, import_image, shell
 from maintenance import stock_clients
-from previous_release import LEVEL_1, PREVIOUS
+from previous_release import PREVIOUS
 from waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("clone")
@@ -252,7 +252,7 @@ def test_a_confirmation_covers_one_scale_down():
 
 def test_an_installation_from_before_the_guard_scales_down_until_it_opts_in(tmp_path):
     shell(f"kubectl cordon {NODE}")
-    chart = previous_chart(tmp_path, LEVEL_1)
+    chart = previous_chart(tmp_path, CHART_0_3_0)
     shell(f"helm install kafka {chart} --set image.repository=none,brokers.count=6")
     assert "cannot change the name" in attempt(f"{UPGRADE} --set fullnameOverride=other").stderr
     for count in (5, 4):
