@@ -232,12 +232,9 @@ def test_a_load_balancer_takes_source_ranges_and_annotations_as_text():
     assert service["spec"]["loadBalancerSourceRanges"] == ["192.0.2.0/24"]
 
 
-@pytest.mark.parametrize(
-    ("tag", "has_lease"), [("0.3.0", False), ("0.3.0-full", False), ("0.30.0", True), ("dev", True)]
-)
-def test_the_hook_takes_a_lease_if_the_image_can(tag, has_lease):
-    pod = objects(image={"repository": "minikafka", "tag": tag})["StatefulSet/kafka"]["spec"]["template"]
-    assert ("--lease" in pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]) == has_lease
+def test_the_hook_takes_a_lease():
+    pod = objects()["StatefulSet/kafka"]["spec"]["template"]
+    assert "--lease" in pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]
 
 
 def test_a_key_whose_entries_are_commented_out():

@@ -49,7 +49,8 @@ config:
   min.insync.replicas: 2
 
 scaleDown:
-  # Whether a lower brokers.count needs `drained`. If unset, it does, unless the chart of 0.3.0 installed the cluster.
+  # Whether a lower brokers.count needs `drained`.
+  # If unset, a new cluster is guarded and an installed one stays as it is.
   # guard: true
   # Confirms one drain. The refusal says what to write. `helm rollback` is never checked.
   drained: ""

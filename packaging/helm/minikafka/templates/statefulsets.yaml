@@ -199,11 +199,7 @@ spec:
             # A broker is ready before it is in sync, so readiness alone would let a rollout go on too early.
             preStop:
               exec:
-                command: [/usr/bin/minikafka, wait, safe-to-stop, --at, "9644", --accept-permanent,
-                  {{- /* The image of 0.3.0 lacks this flag, and its pod would stop without waiting. */}}
-                  {{- if not (regexMatch ":v?0[.]3([^0-9/][^/]*)?$" $image) }}
-                  --lease,
-                  {{- end }}
+                command: [/usr/bin/minikafka, wait, safe-to-stop, --at, "9644", --accept-permanent, --lease,
                   --timeout, {{ $values.shutdown.safeWaitSeconds }}s]
           {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
