@@ -19,9 +19,9 @@ def level(c):
 
 
 @contextlib.contextmanager
-def stock_clients(c, replicas=([1, 2, 3], [2, 3, 1], [3, 1, 2])):
+def stock_clients(c, replicas=([1, 2, 3], [2, 3, 1], [3, 1, 2]), name="orders"):
     """Runs an idempotent producer and a group consumer. Yields a function that waits for more records."""
-    topic = c.create("orders", replicas, min_insync_replicas=2)
+    topic = c.create(name, replicas, min_insync_replicas=2)
     common = {"bootstrap.servers": c.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 500}
     producer = Producer(common | {"enable.idempotence": True})
     consumer = Consumer(common | {"group.id": "reader", "auto.offset.reset": "earliest"})

@@ -21,6 +21,7 @@ The archives in tests/upgrade hold:
   value of 17 MiB.
 """
 
+import pathlib
 import shutil
 import subprocess
 import sys
@@ -82,6 +83,12 @@ class StoredShareGroup(ShareGroup):
             return ranges(member.fetch())
 
         return lab.eventually("records", fetch, 60)
+
+
+def unpack(archive: str, directory: pathlib.Path) -> None:
+    """Extracts an archive of tests/upgrade, which is named without its suffix."""
+    directory.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "xzf", FIXTURES / f"{archive}.tar.gz", "-C", directory], check=True)
 
 
 def values(topic, partition):

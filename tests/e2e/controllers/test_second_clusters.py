@@ -1,5 +1,6 @@
 """Two clusters with one cluster id: "A second cluster" in docs/operating/lost-quorum.md, and restored copies."""
 
+import re
 import shutil
 import socket
 
@@ -8,7 +9,7 @@ from clients import produce_all, read_all
 from cluster import eventually
 from config_support import covers
 from deployment import Deployment, await_cause, await_log, mount, unmount
-from previous_release import LEVEL_1
+from upgrade_fixture import unpack
 
 DYNAMIC = "features kraft.version=1"
 NO_SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 1 << 20}
@@ -259,14 +260,18 @@ def test_metadata_that_a_snapshot_replaces_can_be_recovered():
 
 
 @pytest.mark.slow
-@pytest.mark.upgrade
-def test_a_sole_voter_that_0_3_0_claims_is_not_healthy(c):
-    if not LEVEL_1.binary.exists():
-        pytest.skip(LEVEL_1.why_missing)
-    node = c.add("node", 1, c.static(1))
-    old = c.add("controller", 2, c.static(1, 2, 3))
-    old.kill()
-    old.start(LEVEL_1.binary)
+def test_a_sole_voter_that_a_cluster_without_an_id_claims_is_not_healthy(c, tmp_path):
+    unpack("release-0.3.0-stopped", tmp_path)
+    stored = tmp_path / "controller-102"
+    cluster_id = re.search(r"cluster\.id=(.*)", (stored / "meta.properties").read_text())[1]
+    c.overrides += ["-X", f"minikafka.cluster.id={cluster_id}"]
+
+    node = c.add("node", 101, f"controller.quorum.voters=101@{c.endpoint(1)}", host=1)
+    node.ready()
+    voters = ",".join(f"{100 + host}@{c.endpoint(host)}" for host in (1, 2, 3))
+    for host in (2, 3):
+        (tmp_path / f"controller-{100 + host}").rename(c.data / f"host-{host}")
+        c.add("controller", 100 + host, f"controller.quorum.voters={voters}", host=host)
     assert "older founding (no id yet)" in await_cause(node, "second_cluster")["text"]
 
 

@@ -1,30 +1,31 @@
-"""The procedure in docs/operating/upgrade.md, with nodes of earlier releases."""
+"""The procedure in docs/operating/upgrade.md, with nodes of the previous release and the data of earlier ones."""
 
 import shutil
-import subprocess
 
 import barrier
 import kafka_tools
 import pytest
 from cases_share import ACCEPT, results
-from clients import ask, produce_all, read_all
+from clients import produce_all, read_all
 from cluster import BINARY, Cluster, eventually
 from config_support import covers
 from deployment import mount, unmount
 from maintenance import FEATURE, HIGHEST, level, stock_clients
-from previous_release import FORMAT_8, LEVEL_0, LEVEL_1, PREVIOUS
+from previous_release import PREVIOUS
 from runner import FAILURE, minikafka
 from upgrade_fixture import (
-    FIXTURES,
-    QUOTA_ENTITY,
     StoredShareGroup,
+    check_move,
     check_share_updates,
     fill_quota,
     fill_share_updates,
+    unpack,
+    values,
 )
 
 FINALIZE = f"features {FEATURE}={HIGHEST}"
-UNSUPPORTED_VERSION = 35
+# From this level on, a cluster has a founding id.
+IDENTITY_LEVEL = 2
 CONFIG = {
     "broker.heartbeat.interval.ms": 300,
     "offsets.topic.num.partitions": 2,
@@ -32,24 +33,36 @@ CONFIG = {
     # Each release must read the other's snapshots too.
     "metadata.log.max.record.bytes.between.snapshots": 1024,
 }
-
-
-def binary_of(release):
-    if not release.binary.exists():
-        pytest.skip(release.why_missing)
-    return release.binary
+UNFINALIZED = CONFIG | {"minikafka.auto.finalize.enable": "false"}
 
 
 @pytest.fixture
-def old():
-    return binary_of(LEVEL_0)
+def previous():
+    if not PREVIOUS.binary.exists():
+        pytest.skip(PREVIOUS.why_missing)
+    return PREVIOUS.binary
+
+
+def versions(c):
+    return minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]
+
+
+def await_previous_release(c, count):
+    """Waits until `count` of the six brokers and controllers run the previous release."""
+
+    def has_count():
+        nodes = versions(c)["nodes"]
+        assert len(nodes) == 6 and all(it["release"] for it in nodes), nodes
+        return sum(it["release"] == PREVIOUS.version for it in nodes) == count
+
+    eventually("the releases", has_count, 30)
 
 
 def await_versions(c, exceptions):
     """Waits until `cluster info` shows the highest level for all nodes but the given ones."""
 
     def shows_them():
-        nodes = minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]["nodes"]
+        nodes = versions(c)["nodes"]
         assert {it["node"]: it["max_level"] for it in nodes if it["max_level"] != HIGHEST} == exceptions
         return len(nodes) == 6
 
@@ -84,10 +97,15 @@ def restart(c, binaries):
     barrier.await_replicas(c, in_sync=True)
 
 
+def create_jobs(c):
+    c.create("work", [[1, 2, 3]])
+    StoredShareGroup(c, "workers", "work").configure(auto_offset_reset="earliest")
+
+
 def accept_two_jobs(c):
     """Fails if the share group has forgotten an earlier acknowledgement."""
-    (_, _, first), (_, _, last) = produce_all(c.bootstrap, "jobs", [b"a", b"b"], linger_ms=1000)
-    group = StoredShareGroup(c)
+    (_, _, first), (_, _, last) = produce_all(c.bootstrap, "work", [b"a", b"b"], linger_ms=1000)
+    group = StoredShareGroup(c, "workers", "work")
     member = group.join()
     assert group.acquire(member) == [[first, last, 1]]
     for offset in (last, first):
@@ -96,7 +114,7 @@ def accept_two_jobs(c):
 
 @covers("minikafka.auto.finalize.enable")
 def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
-    subprocess.run(["tar", "xzf", FIXTURES / "release-0.2.0-stopped.tar.gz", "-C", tmp_path], check=True)
+    unpack("release-0.2.0-stopped", tmp_path)
     with Cluster(data=tmp_path, config={"minikafka.auto.finalize.enable": "false"}) as c:
         assert level(c) == 0
         down = [c.brokers[3], c.controllers[103]]
@@ -116,7 +134,7 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
 @pytest.mark.mostly_slow
 @pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
 def test_up_says_once_that_it_finalizes_old_data(tmp_path, release):
-    subprocess.run(["tar", "xzf", FIXTURES / f"release-{release}-stopped.tar.gz", "-C", tmp_path], check=True)
+    unpack(f"release-{release}-stopped", tmp_path)
     for is_first_start in (True, False):
         with Cluster(data=tmp_path) as c:
             eventually("the highest level", lambda: level(c) == HIGHEST, 30)
@@ -133,39 +151,9 @@ def test_a_new_cluster_has_the_highest_level():
 @pytest.mark.slow
 @pytest.mark.upgrade
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
-def test_a_cluster_of_0_3_0_gets_its_id_when_it_is_finalized(layout):
-    previous = binary_of(LEVEL_1)
+def test_clients_lose_nothing_in_an_upgrade_and_back(previous, layout):
     with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
-
-        def founding():
-            return minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]["founding"]
-
-        rollbacks = [(node, it) for node in (c.nodes[0], c.nodes[-1]) for it in (previous, BINARY)]
-        for node, binary in [(node, BINARY) for node in c.nodes] + rollbacks:
-            minikafka("wait safe-to-stop --at", node.http, "--lease", bootstrap=c.bootstrap)
-            restart(c, {node: binary})
-            advance()
-        assert founding() is None
-        minikafka(FINALIZE, bootstrap=c.bootstrap)
-
-        id = eventually("the id", founding, 30)
-        files = [node.data / "minikafka-used-ids" for node in c.brokers.values()]
-        eventually("the brokers store it", lambda: all(id in it.read_text() for it in files), 30)
-        for node in c.nodes:
-            restart(c, {node: BINARY})
-            advance()
-        assert founding() == id
-
-
-@pytest.mark.slow
-@pytest.mark.upgrade
-@pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
-@pytest.mark.parametrize(("release", "its_level"), [(LEVEL_1, 1), (PREVIOUS, 3)], ids=["0.3.0", "previous"])
-def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout):
-    previous = binary_of(release)
-    with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
-        c.create("jobs", [[1, 2, 3]])
-        StoredShareGroup(c).configure(auto_offset_reset="earliest")
+        create_jobs(c)
         assert fill_share_updates(c)
 
         def replace(node, binary):
@@ -175,11 +163,6 @@ def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout)
             advance()
             accept_two_jobs(c)
 
-        def not_upgraded():
-            nodes = minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]["nodes"]
-            assert len(nodes) == 6 and all(it["release"] for it in nodes), nodes
-            return [it["node"] for it in nodes if it["release"] == release.version]
-
         # Each release opens directories that the other has created, also in the mixed cluster.
         topics = []
         for binary, remaining in [(BINARY, 0), (previous, 6)]:
@@ -187,8 +170,8 @@ def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout)
                 replace(node, binary)
                 topics.append(c.create(f"added-{len(topics)}", [[1, 2, 3]]))
                 assert produce_all(c.bootstrap, topics[-1], [b"kept"]) == [(b"kept", None, 0)]
-            eventually("the releases", lambda count=remaining: len(not_upgraded()) == count, 30)
-            assert level(c) == its_level
+            await_previous_release(c, remaining)
+            assert level(c) == 3
 
         assert [read_all(c.bootstrap, topic, count=1) for topic in topics] == [[(0, b"kept")]] * len(topics)
         check_share_updates(c)
@@ -196,96 +179,81 @@ def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout)
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-@pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
-def test_clients_lose_nothing_in_an_upgrade_with_a_rollback(old, layout):
-    with Cluster(*layout, config=CONFIG, binary=old) as c, stock_clients(c) as advance:
-        c.create("jobs", [[1, 2, 3]])
-        StoredShareGroup(c).configure(auto_offset_reset="earliest")
+@pytest.mark.parametrize(
+    ("archive", "its_level"),
+    [("release-0.2.0-stopped", 0), ("release-0.3.0-stopped", 1), ("release-0.4.0-stopped", 2)],
+)
+def test_an_unfinalized_cluster_is_upgraded_rolled_back_and_finalized(previous, archive, its_level, tmp_path):
+    """A node is too old by the highest level that it supports, whatever level its cluster has finalized."""
+    unpack(archive, tmp_path)
+    with Cluster(data=tmp_path, config=UNFINALIZED, binary=previous) as c:
+        if its_level >= IDENTITY_LEVEL:
+            # A restart waits for all replicas, and this archive has a throttled one.
+            check_move(c)
+        create_jobs(c)
+        assert level(c) == its_level
+        stored_id = versions(c)["founding"]
+        assert (stored_id is None) == (its_level < IDENTITY_LEVEL)
 
-        def replace(node, binary):
-            restart(c, {node: binary})
-            advance()
-            accept_two_jobs(c)
+        with stock_clients(c, name="live") as advance:
 
-        for node in c.nodes:
-            minikafka(FINALIZE, bootstrap=c.bootstrap, code=FAILURE)
-            replace(node, BINARY)
-        await_versions(c, {})
-        for node in dict.fromkeys([c.nodes[0], c.brokers[1]]):
-            replace(node, old)
-            roles = ["broker", "controller"] if layout else [node.role]
-            await_versions(c, {f"{role} {node.id}": 0 for role in roles})
-            await_refusal(c, f"{roles[0].title()} {node.id} only supports levels up to 0")
-            quota = {"Entity": QUOTA_ENTITY, "Ops": [{"Key": "producer_byte_rate", "Value": 1024}]}
-            [result] = ask(c.brokers[2], "AlterClientQuotas", 1, {"Entries": [quota]})["Entries"]
-            assert result["ErrorCode"] == UNSUPPORTED_VERSION
-            replace(node, BINARY)
+            def replace(node, binary):
+                # The archives have a topic with one replica.
+                minikafka(
+                    "wait safe-to-stop --accept-permanent --lease --at", node.http, bootstrap=c.bootstrap
+                )
+                restart(c, {node: binary})
+                advance()
+                accept_two_jobs(c)
+
+            for node in c.nodes:
+                replace(node, BINARY)
+            await_previous_release(c, 0)
+            await_versions(c, {})
+            for node in (c.nodes[0], c.nodes[-1]):
+                replace(node, previous)
+                replace(node, BINARY)
+            assert (level(c), versions(c)["founding"]) == (its_level, stored_id)
+
+            finalize(c)
+            id = eventually("the id", lambda: versions(c)["founding"], 30)
+            assert stored_id in (None, id)
+            files = [node.data / "minikafka-used-ids" for node in c.brokers.values()]
+            eventually("the brokers store it", lambda: all(id in it.read_text() for it in files), 30)
+            fill_quota(c)
+            # From level 1 on, the archive has these updates already.
+            if its_level == 0:
+                assert fill_share_updates(c)
+
+            for node in c.nodes:
+                replace(node, BINARY)
+            assert versions(c)["founding"] == id
+        check_share_updates(c)
+
+
+@pytest.mark.slow
+@pytest.mark.upgrade
+def test_share_updates_wait_for_their_level_and_all_nodes_can_be_rolled_back(previous, tmp_path):
+    unpack("release-0.2.0-stopped", tmp_path)
+    with Cluster(data=tmp_path, config=UNFINALIZED) as c:
+        create_jobs(c)
+        assert not fill_share_updates(c)
+
+        nodes = [*c.brokers.values(), *c.controllers.values()]
+        restart(c, dict.fromkeys(nodes, previous))
+        check_share_updates(c)
+        accept_two_jobs(c)
+
+        restart(c, dict.fromkeys(nodes, BINARY))
         assert level(c) == 0
         finalize(c)
-        fill_quota(c)
-        assert fill_share_updates(c)
-        accept_two_jobs(c)
-        replace(c.brokers[c.partition("jobs")["leader"]], BINARY)
-        check_share_updates(c)
-
-
-@pytest.mark.slow
-@pytest.mark.upgrade
-def test_all_nodes_can_be_rolled_back_only_before_finalizing(old):
-    with Cluster(config=CONFIG, binary=old) as c:
-        c.create("jobs", [[1, 2, 3]])
-        StoredShareGroup(c).configure(auto_offset_reset="earliest")
-        nodes = [*c.brokers.values(), *c.controllers.values()]
-        restart(c, dict.fromkeys(nodes, BINARY))
-        assert not fill_share_updates(c)
-        restart(c, dict.fromkeys(nodes, old))
-        check_share_updates(c)
-        accept_two_jobs(c)
-        restart(c, dict.fromkeys(nodes, BINARY))
-        finalize(c)
-        accept_two_jobs(c)
-
-        def partition_files(node):
-            return {path: path.read_bytes() for path in node.data.glob("*-[0-9]/*")}
-
-        for node in (c.brokers[1], c.controllers[101]):
-            node.stop()
-            before = partition_files(node)
-            node.start(old)
-            node.gone(30)
-            assert node.child.returncode != 0 and "FeatureLevelRecord" in node.log()
-            assert node.role == "controller" or partition_files(node) == before
-            restart(c, {node: BINARY})
-
-        for node in nodes:
-            node.stop()
-        before = [partition_files(node) for node in c.brokers.values()]
-        for node in nodes:
-            node.start(old)
-        eventually("the old quorum is gone", lambda: sum(it.alive() for it in c.controllers.values()) < 2, 30)
-        assert [partition_files(node) for node in c.brokers.values()] == before
-        for node in nodes:
-            node.child.terminate()
-            node.gone(30)
-        restart(c, dict.fromkeys(nodes, BINARY))
         accept_two_jobs(c)
 
 
 @pytest.mark.slow
-@pytest.mark.upgrade
-def test_a_new_cluster_with_an_old_voter_waits_for_kafkas_tool(old):
-    with Cluster("--combined", config=CONFIG) as c:
-        for node in c.nodes:
-            node.kill()
-            shutil.rmtree(node.data)
-            node.data.mkdir()
-        # Delays the old node, so that a new one wins the first election and chooses the level.
-        with open(c.brokers[3].config, "a") as config:
-            config.write("controller.quorum.election.backoff.max.ms=20000\n")
-        restart(c, {c.brokers[1]: BINARY, c.brokers[2]: BINARY, c.brokers[3]: old})
-        with stock_clients(c):
-            minikafka(FINALIZE, bootstrap=c.bootstrap, code=FAILURE)
-            restart(c, {c.brokers[3]: BINARY})
+def test_kafkas_tool_finalizes_old_data(tmp_path):
+    unpack("release-0.2.0-stopped", tmp_path)
+    with Cluster(data=tmp_path, config=UNFINALIZED) as c:
         assert level(c) == 0
         eventually(
             "all have reported", lambda: minikafka(FINALIZE, "--validate-only", bootstrap=c.bootstrap), 30
@@ -301,44 +269,43 @@ def test_a_new_cluster_with_an_old_voter_waits_for_kafkas_tool(old):
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-def test_a_former_directory_that_0_4_0_has_recorded_erases_nothing_after_the_upgrade():
-    previous = binary_of(FORMAT_8)
-    with Cluster(config=CONFIG, binary=previous) as c:
-        broker = c.brokers[3]
-        c.create("t", [[1, 2, 3]], min_insync_replicas=1)
-        produce_all(c.bootstrap, "t", [b"early"])
-        broker.stop()
-        disk = unmount(broker)
-        restart(c, {broker: previous})
-        produce_all(c.bootstrap, "t", [b"late"], enable_idempotence=True)
-        with stock_clients(c) as advance:
-            for node in c.nodes:
-                restart(c, {node: BINARY})
-                advance()
+def test_a_former_directory_that_0_4_0_has_recorded_erases_nothing_after_the_upgrade(previous, tmp_path):
+    data = tmp_path / "data"
+    unpack("release-0.4.0-stopped", data)
+    # The archive has only the id of broker 3's former directory. This copy gets it, and lacks the next write.
+    disk = shutil.copytree(data / "broker-3", tmp_path / "former")
+    (disk / "former.properties").replace(disk / "meta.properties")
 
+    with Cluster(data=data, config=UNFINALIZED) as c:
+        check_move(c)
+        barrier.await_replicas(c, in_sync=True)
+        produce_all(c.bootstrap, "orders", [b"late"], enable_idempotence=True)
         for node in c.brokers.values():
             node.stop()
-        mount(broker, disk)
+        mount(c.brokers[3], disk)
+        c.brokers[3].start()
+        marks = c.brokers[3].data / "minikafka-superseded-logs"
+        eventually("it is recognised as a former directory", marks.exists, 30)
+
         # A broker that is rolled back must read the metadata of the return, and report its log.
-        restart(c, {c.brokers[1]: previous, c.brokers[2]: BINARY, broker: BINARY})
-        assert read_all(c.bootstrap, "t") == [(0, b"early"), (1, b"late")]
+        restart(c, {c.brokers[1]: previous, c.brokers[2]: BINARY})
+        assert read_all(c.bootstrap, "orders") == list(enumerate([*values("orders", 0), b"late"]))
 
 
 @pytest.mark.slow
 @pytest.mark.upgrade
 @pytest.mark.parametrize("upgraded", [(1, 101), (2, 3, 102, 103)], ids=["a minority", "a majority"])
-def test_nothing_waits_in_a_cluster_of_mixed_releases(upgraded, tmp_path):
-    previous = binary_of(PREVIOUS)
+def test_nothing_waits_in_a_cluster_of_mixed_releases(previous, upgraded, tmp_path):
     with Cluster(config=CONFIG, binary=previous) as c:
         binaries = {node: BINARY if node.id in upgraded else previous for node in c.nodes}
         c.create("t", [[1, 2, 3]], min_insync_replicas=2)
-        values = []
+        written = []
 
         def check(event):
             minikafka("wait healthy --timeout 60s", bootstrap=c.bootstrap)
-            assert produce_all(c.bootstrap, "t", [event]) == [(event, None, len(values))]
-            values.append(event)
-            assert read_all(c.bootstrap, "t") == list(enumerate(values))
+            assert produce_all(c.bootstrap, "t", [event]) == [(event, None, len(written))]
+            written.append(event)
+            assert read_all(c.bootstrap, "t") == list(enumerate(written))
 
         for node in c.nodes:
             restart(c, {node: binaries[node]})
@@ -367,5 +334,5 @@ def test_nothing_waits_in_a_cluster_of_mixed_releases(upgraded, tmp_path):
             shutil.rmtree(node.data)
             shutil.copytree(tmp_path / str(node.id), node.data)
         restart(c, binaries)
-        del values[1:]
+        del written[1:]
         check(b"backup restored")

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from clients import produce_all
 from cluster import Cluster, Node, eventually
-from previous_release import LEVEL_0
 from runner import Result, minikafka
 
 # A killed or lagging broker stays in the ISR for the whole test.
@@ -93,21 +92,6 @@ def test_it_waits_for_a_follower_that_lags_or_has_restarted() -> None:
         assert not command.done() and not request.done()
         c.brokers[1].post("/v1/faults", {}, "DELETE")
         assert (command.result().returncode, request.result()[0]) == (0, 200)
-
-
-@pytest.mark.slow
-@pytest.mark.upgrade
-def test_one_upgraded_broker_is_enough() -> None:
-    if not LEVEL_0.binary.exists():
-        pytest.skip(LEVEL_0.why_missing)
-    with Cluster("--combined", timers=TIMERS, binary=LEVEL_0.binary) as c:
-        c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
-        assert "minikafka wait healthy" in wait(c, 3, code=1).stderr
-        c.brokers[3].stop()
-        c.brokers[3].start()
-        wait(c, 2)
-        c.brokers[2].kill()
-        await_risks(c, 1, quorum="controller 2 does not respond", min_isr="broker 2 does not respond")
 
 
 @pytest.mark.slow
