@@ -23,10 +23,6 @@ def main():
         any_cluster.install("kraft")
         any_cluster.install("zookeeper")
         return
-    if sys.argv[1:] == ["kafka-tools"]:
-        if has("mvn") and has("java"):
-            kafka_tools.install()
-        return
     if has("mvn") and has("java"):
         apicurio.install()
         kafka_cluster.install()

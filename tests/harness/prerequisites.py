@@ -38,7 +38,6 @@ OPTIONAL = {
         "rsync": "the migration in two passes",
         "systemd-analyze": "the check of the systemd unit",
     },
-    "upgrades": dict.fromkeys(["java", "mvn"], "the upgrade with Kafka's tools"),
     "kubernetes": dict.fromkeys(
         ["root", "Kubernetes", "containerd", "CNI plugins", "curl", "ip", "iptables", "openssl"],
         "the tests of the Helm chart",
