@@ -81,9 +81,11 @@ def test_a_wrong_shard_is_refused(shard):
 
 
 def test_storing_keeps_the_tests_that_did_not_run_and_forgets_deleted_ones(tmp_path):
-    this, other = (f"e2e/test_durations.py::{it}" for it in ("run_suite[a b]", "passed"))
+    this, other = (f"e2e/infrastructure/test_durations.py::{it}" for it in ("run_suite[a b]", "passed"))
     file = tmp_path / "durations.txt"
-    file.write_text(f"9 {this}\n7 {other}\n8 e2e/test_durations.py::deleted\n8 e2e/deleted.py::test\n")
+    file.write_text(
+        f"9 {this}\n7 {other}\n8 e2e/infrastructure/test_durations.py::deleted\n8 e2e/deleted.py::test\n"
+    )
 
     durations.store(file, {this: 12})
     assert durations.load(file) == {this: 12, other: 7}
