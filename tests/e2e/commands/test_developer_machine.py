@@ -10,7 +10,7 @@ import signal
 import subprocess
 
 import pytest
-from cluster import BINARY, ROOT
+from cluster import BINARY
 from confluent_kafka.admin import AdminClient
 from isolation import require_own_network
 from runner import minikafka
@@ -140,19 +140,3 @@ def test_the_name_of_a_container_engine_is_served_on_its_bridge_only(tmp_path):
 def test_the_credentials_of_this_directory_apply_at_the_default_address(tmp_path):
     script = f"minikafka up -d {SMALL} --oauth --topic orders >/dev/null 2>&1; minikafka topic list"
     assert in_new_network(tmp_path, script) == "orders\n"
-
-
-def test_heal_stops_the_producer_of_a_scenario(up, tmp_path):
-    require_own_network()
-    up("--lab --fast --controllers 1")
-    failed = minikafka("lab scenario follower-reads", cwd=tmp_path, code=None)
-    assert failed.returncode == 1 and "-X 3:broker.rack=c" in failed.stderr
-    assert "producer writes to lab-follower-reads" in minikafka("lab status", cwd=tmp_path, code=None).stdout
-    minikafka("lab heal", cwd=tmp_path)
-    assert "producer" not in minikafka("lab status", cwd=tmp_path, code=None).stdout
-
-
-def test_the_guide_never_inherits_a_layout():
-    pages = [*ROOT.glob("docs/guide/**/*.md"), *ROOT.glob("docs/lesson.*.md")]
-    commands = [it for page in pages for it in re.findall("minikafka up --lab[^`]*", page.read_text())]
-    assert commands and all("--fresh" in it for it in commands)

@@ -192,9 +192,3 @@ def test_a_groups_name_cannot_add_a_line(bootstrap, run, topic):
     assert r"Group first\nsecond: " in output("group", "describe")
     assert r"Deleted group first\nsecond." in output("group", "delete")
     assert r"group first\nsecond does not exist" in output("group", "describe")
-
-
-def test_cr_line_ends_separate_records(run):
-    run("produce NAME -p 1", stdin="e\rf\r")
-    run("kafka-console-producer.sh --topic NAME", stdin="g\rh\r\ni")
-    assert run("consume NAME --from beginning -e --output json").count("\n") == 9

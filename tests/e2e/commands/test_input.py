@@ -360,3 +360,10 @@ def test_a_position_before_the_end_is_never_before_the_log_start(node, topic):
 
     table = minikafka("offsets", topic, "--at", "-10", bootstrap=node.kafka).stdout
     assert table.split()[-1] == "2"
+
+
+def test_cr_line_ends_separate_records(node, topic):
+    minikafka("produce", topic, bootstrap=node.kafka, stdin="e\rf\r")
+    minikafka("kafka-console-producer.sh --topic", topic, bootstrap=node.kafka, stdin="g\rh\r\ni")
+    printed = minikafka(f"consume {topic} --from beginning -e --output json", bootstrap=node.kafka).stdout
+    assert printed.count("\n") == 5

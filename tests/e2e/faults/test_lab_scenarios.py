@@ -6,6 +6,7 @@ import clients
 import pytest
 from cluster import Cluster
 from guide_pages import GUIDE, assert_leader_has_uncommitted_records, experiments, logs, stable
+from isolation import require_own_network
 from lab_client import TIMERS, Lab
 from runner import minikafka
 
@@ -100,3 +101,14 @@ def check_losses(cluster, tables):
     assert missing and sorted(producer["lost_offsets"]) == missing
     cuts = [e for e in tables["events"].values() if e["kind"] == "truncation" and e["node"] == 1]
     assert any(cut["to"] <= missing[0] and missing[-1] < cut["from"] for cut in cuts), cuts
+
+
+def test_heal_stops_the_producer_of_a_scenario(tmp_path, request):
+    require_own_network()
+    request.addfinalizer(lambda: minikafka("down", cwd=tmp_path, code=None))
+    minikafka("up --detach --base-port 0 --lab --fast --controllers 1", cwd=tmp_path)
+    failed = minikafka("lab scenario follower-reads", cwd=tmp_path, code=None)
+    assert failed.returncode == 1 and "-X 3:broker.rack=c" in failed.stderr
+    assert "producer writes to lab-follower-reads" in minikafka("lab status", cwd=tmp_path, code=None).stdout
+    minikafka("lab heal", cwd=tmp_path)
+    assert "producer" not in minikafka("lab status", cwd=tmp_path, code=None).stdout

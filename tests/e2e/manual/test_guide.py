@@ -141,3 +141,9 @@ def test_a_docker_exercise_says_what_is_missing(tmp_path):
     result = subprocess.run(command, check=False, env={"PATH": str(tmp_path)}, capture_output=True, text=True)
     assert (result.returncode, result.stderr) == (1, "")
     assert "docker command is not installed" in result.stdout and "lab scenario watch-isr" in result.stdout
+
+
+def test_the_guide_never_inherits_a_layout():
+    pages = [*ROOT.glob("docs/guide/**/*.md"), *ROOT.glob("docs/lesson.*.md")]
+    commands = [it for page in pages for it in re.findall("minikafka up --lab[^`]*", page.read_text())]
+    assert commands and all("--fresh" in it for it in commands)

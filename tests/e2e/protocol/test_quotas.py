@@ -449,13 +449,3 @@ def test_a_name_that_clients_could_not_decode_is_refused(cluster):
         ErrorCode.INVALID_REQUEST,
         "The user has 40000 bytes; the limit is 32767.",
     )
-
-
-@on_shared_cluster
-def test_only_a_hosted_replica_can_move_to_the_log_directory(cluster, broker, topic):
-    def move(node):
-        path = clients.ask(node, "DescribeLogDirs", 4, {"Topics": []})["Results"][0]["LogDir"]
-        dirs = [{"Path": path, "Topics": [{"Name": topic, "Partitions": [0]}]}]
-        return acl_cases.values(clients.ask(node, "AlterReplicaLogDirs", 2, {"Dirs": dirs}), "ErrorCode")
-
-    assert (move(broker), move(cluster.brokers[2])) == ([0], [ErrorCode.REPLICA_NOT_AVAILABLE])

@@ -7,11 +7,13 @@ import subprocess
 import threading
 import time
 
+import acl_cases
 import kafka_tools
 import pytest
 from clients import BROKER, TOPIC, ask, produce_all, read_all
 from cluster import BINARY, eventually
 from config_support import Log, small_cluster
+from error_codes import ErrorCode
 from runner import minikafka
 
 TOOL = "kafka-reassign-partitions.sh"
@@ -151,3 +153,14 @@ def test_kafkas_tool_completes_a_throttled_move_under_load(c, log):
     assert_settled(log, [3, 2])
     expected = BACKLOG + [value for value, _, _ in writes.result()]
     assert [value for _, value in read_all(c.bootstrap, log.name, count=len(expected))] == expected
+
+
+def test_only_a_hosted_replica_can_move_to_the_log_directory(c, topic):
+    c.create(topic, [[1]])
+
+    def move(node):
+        path = ask(node, "DescribeLogDirs", 4, {"Topics": []})["Results"][0]["LogDir"]
+        dirs = [{"Path": path, "Topics": [{"Name": topic, "Partitions": [0]}]}]
+        return acl_cases.values(ask(node, "AlterReplicaLogDirs", 2, {"Dirs": dirs}), "ErrorCode")
+
+    assert (move(c.brokers[1]), move(c.brokers[2])) == ([0], [ErrorCode.REPLICA_NOT_AVAILABLE])

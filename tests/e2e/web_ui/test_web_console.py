@@ -574,3 +574,14 @@ def test_the_theme_follows_a_change_of_the_browser(page):
     for scheme in ("dark", "light"):
         page.emulate_media(color_scheme=scheme)
         expect(page.locator("html")).to_have_attribute("data-theme", scheme)
+
+
+@pytest.mark.slow
+def test_a_replica_that_a_new_leader_has_not_heard_from_is_not_struck_out(browser, topic):
+    with Cluster("--lab", "--controllers", "1", timers=TIMERS) as c:
+        write(c, c.create(topic, [[2, 1]]), [{"value": "committed"}])
+        Lab.of(c).act("kill", 2)
+        with web.visit(browser, Lab.of(c).url, tolerate=REJECTED) as page:
+            go(page, f"/topics/{topic}/records?from=live")
+            chip = row(page, 0, 0).get_by_title("Has not fetched from this leader")
+            expect(chip).to_have_css("text-decoration-line", "none")

@@ -92,13 +92,3 @@ def test_records_are_readable_without_schemas_and_are_sent_again(browser: Any, t
             expect(row(page, 0, offset + 3)).to_be_visible()
         found = [it | {"offset": 0, "timestamp": 0} for it in objects(c, topic)]
         assert found[:3] == found[3:]
-
-
-def test_a_replica_that_a_new_leader_has_not_heard_from_is_not_struck_out(browser: Any, topic: str) -> None:
-    with Cluster("--lab", "--controllers", "1", timers=TIMERS) as c:
-        write(c, c.create(topic, [[2, 1]]), [{"value": "committed"}])
-        Lab.of(c).act("kill", 2)
-        with web.visit(browser, Lab.of(c).url, tolerate=REJECTED) as page:
-            go(page, f"/topics/{topic}/records?from=live")
-            chip = row(page, 0, 0).get_by_title("Has not fetched from this leader")
-            expect(chip).to_have_css("text-decoration-line", "none")
