@@ -4,10 +4,9 @@ import os
 import subprocess
 
 import pytest
+from built_images import assert_has_public_cas, docker
 from lab import FILES, ROOT, Compose
-from test_image import docker
-from test_readme import readme_commands, run_readmes_block
-from test_trust_store import assert_has_public_cas
+from readme_compose import readme_commands, run_readmes_block
 
 IMAGE = "minikafka-test/minikafka:source"
 BUILD_SECONDS = 3600

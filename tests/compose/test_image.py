@@ -3,34 +3,10 @@ import json, os, pathlib, subprocess, sys, uuid
 
 import pytest
 
+from built_images import FULL, SLIM, docker, node
 from lab import eventually
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-FULL = os.environ["MINIKAFKA_IMAGE"]
-SLIM = FULL.rsplit(":", 1)[0] + ":slim"
-
-
-def docker(*words, check=True):
-    ran = subprocess.run(["docker", *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
-    assert ran.returncode == 0 or not check, f"docker {' '.join(words)}\n{ran.stdout}"
-    return ran.stdout
-
-
-@pytest.fixture
-def node():
-    """Starts a container with these flags and image, and waits until its health check passes."""
-    names = []
-
-    def start(*words):
-        names.append(f"minikafka-test-{uuid.uuid4().hex[:8]}")
-        docker("run", "-d", "--name", names[-1], *words)
-        eventually("it is healthy", lambda: '"healthy"' in docker("inspect", "--format", "{{json .State.Health.Status}}", names[-1]), 90, every=0.5)
-        return names[-1]
-
-    yield start
-    for name in names:
-        print(docker("logs", "--tail=200", name, check=False))
-        docker("rm", "-f", "-v", name, check=False)
 
 
 @pytest.mark.parametrize("image", [FULL, SLIM])

@@ -9,8 +9,8 @@ import tarfile
 import threading
 
 import pytest
+from built_images import FULL, docker
 from lab import FILES, Compose
-from test_image import FULL, docker
 
 MEDIA_TYPE = "application/vnd.docker.distribution.manifest.v2+json"
 # The values of `podman create --pull`.

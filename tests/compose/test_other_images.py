@@ -3,8 +3,8 @@
 import subprocess
 
 import pytest
+from built_images import FULL, docker, node  # noqa: F401
 from secured import PASSWORD, Setup, jaas
-from test_image import FULL, docker, node  # noqa: F401
 
 
 def variables(text):

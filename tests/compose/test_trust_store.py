@@ -6,25 +6,7 @@ import subprocess
 import threading
 
 import pytest
-from test_image import FULL, SLIM, docker
-
-BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
-
-
-def assert_has_public_cas(image, directory):
-    container = docker("create", image).strip()
-    try:
-        docker("cp", f"{container}:{BUNDLE}", str(directory))
-        docker("cp", f"{container}:/usr/share/doc/minikafka/ca-certificates", str(directory))
-    finally:
-        docker("rm", "-v", container)
-
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.load_verify_locations(directory / "ca-certificates.crt")
-    names = [value for ca in context.get_ca_certs() for part in ca["subject"] for _, value in part]
-    assert "ISRG Root X1" in names, "the root of Let's Encrypt"
-    licences = "".join(path.read_text() for path in (directory / "ca-certificates").iterdir())
-    assert "Mozilla Public License" in licences
+from built_images import FULL, SLIM, assert_has_public_cas, docker
 
 
 @pytest.fixture
