@@ -6,9 +6,9 @@ docs/reference/configuration.md is generated from the key tables, and a Rust tes
 import re
 import runpy
 
-import test_config_nodes
-import test_config_topics
+from broker_config_cases import LIMITS
 from cluster import ROOT
+from topic_config_cases import CASES
 
 TEST_FILES = {it.name: it for it in (ROOT / "tests/e2e").rglob("test_*.py")}
 
@@ -35,7 +35,7 @@ def test_every_working_key_has_a_test():
 
 def test_the_tables_have_every_enumerated_value():
     keys = working_keys()
-    for case in test_config_topics.CASES:
+    for case in CASES:
         assert keys[case.key] <= set(case.modes), case.key
-    for key, _, modes in test_config_nodes.LIMITS:
+    for key, _, modes in LIMITS:
         assert keys[key] <= set(modes), key

@@ -17,8 +17,9 @@ from datetime import datetime
 from types import SimpleNamespace
 
 import pytest
+from broker_config_cases import LIMITS, connect, threads
 from clients import BROKER, TOPIC, ask, described, produce_all
-from cluster import BINARY, probe
+from cluster import BINARY
 from config_support import DAY, HOUR, MINUTE, Log, covers, create_topic, launch, restart, small_cluster, wait
 from crashes import node_process
 from error_codes import ErrorCode
@@ -33,65 +34,10 @@ def c():
         yield running
 
 
-def connect(address):
-    return contextlib.closing(socket.create_connection(address, 20))
-
-
 def let_time_pass(node, seconds):
     """For showing that something does not happen. Load can hide a failure here, but cannot cause one."""
     end = time.monotonic() + seconds
     wait(f"{node} serves for {seconds} s", lambda: node.get("/v1/state") and time.monotonic() > end)
-
-
-def threads(node):
-    return len(list(pathlib.Path(f"/proc/{node.pid}/task").iterdir()))
-
-
-def batches_per_fetch(c):
-    log = Log(c)
-    for _ in range(3):
-        log.append(value=b"x" * 2000)
-    return sum("base" in batch for batch in log.batches())
-
-
-def fetch_sessions(c):
-    log = Log(c)
-    for _ in range(3):
-        log.fetch(session_epoch=0)
-    return Metrics(log.broker)("kafka_server_fetchsessioncache_numincrementalfetchsessions")
-
-
-def partitions_per_page(c):
-    log = Log(c, partitions=3)
-    request = {"Topics": [{"Name": log.name}], "ResponsePartitionLimit": 100, "Cursor": None}
-    return len(ask(log.broker, "DescribeTopicPartitions", 0, request)["Topics"][0]["Partitions"])
-
-
-def closes_on_a_5_kb_request(c):
-    connection = probe.Conn(c.brokers[1].address())
-    with connection.s:
-        request = {"Topics": [{"Name": "x" * 100}] * 50, "AllowAutoTopicCreation": False}
-        return connection.call("Metadata", 12, request) == "closed"
-
-
-def logs_json(c):
-    line = [line for line in c.brokers[1].log().splitlines() if "Awaiting socket connections" in line][-1]
-    return line.startswith("{") and bool(json.loads(line))
-
-
-def has_32_threads(c):
-    return threads(c.brokers[1]) >= 32
-
-
-# Key, observation, and its result for each value.
-LIMITS = [
-    ("fetch.max.bytes", batches_per_fetch, {1024: 1, 5000: 2}),
-    ("max.incremental.fetch.session.cache.slots", fetch_sessions, {0: 0, 2: 2}),
-    ("max.request.partition.size.limit", partitions_per_page, {1: 1, 2: 2}),
-    ("minikafka.front.threads", has_32_threads, {32: True, 1: False}),
-    ("minikafka.log.format", logs_json, {"json": True, "text": False}),
-    ("socket.request.max.bytes", closes_on_a_5_kb_request, {4000: True, 8000: False}),
-]
 
 
 @covers(*(key for key, _, _ in LIMITS))
