@@ -1,6 +1,6 @@
 """Writes the data directories that test_upgrade.py opens.
 
-MINIKAFKA_BIN=<binary of the release> PYTHONPATH=tests/e2e python tests/harness/upgrade_fixture.py <format version> [<release>]
+MINIKAFKA_BIN=<binary of the release> PYTHONPATH=tests/e2e python tests/harness/upgrade_fixture.py <format version> [<release> [combined]]
 
 With a release such as 0.2.0, the archives are named after it and also hold the state of `fill_release`.
 
@@ -12,6 +12,7 @@ The archives in tests/upgrade hold:
   groups, transactions and their offsets, ACLs, SCRAM users, quotas, dynamic configs, and deletions.
 - `release-0.3.0-{stopped,killed}.tar.gz`: The same at feature level 1, with updates of share state and, after
   the stop, checksums in the shutdown markers.
+- `release-0.3.0-combined-…`: The same on three combined nodes. All others have separate controllers.
 - `release-0.4.0-…` to `release-0.6.0-…`: The same at feature level 2, with a replica that is being moved and a
   broker whose directory was replaced.
 - `release-0.7.0-…`: The same at feature level 3.
@@ -351,15 +352,16 @@ def in_sync(c):
     return all(state["isr"] == sorted(state["replicas"]) for state in states)
 
 
-def write(ending: str, version: str, release: str | None = None) -> None:
+def write(ending: str, version: str, release: str | None = None, layout: str | None = None) -> None:
     config = {"metadata.log.max.record.bytes.between.snapshots": 1024, "log.cleaner.backoff.ms": 100}
     config["offsets.topic.num.partitions"] = 2
     if int(version) >= 4:
         config |= AUTHORIZER | {"transaction.state.log.num.partitions": 1, "minikafka.http.token": HTTP_TOKEN}
     if release:
         config |= LONG_SESSIONS
+    flags = [f"--{layout}"] if layout else []
     with tempfile.TemporaryDirectory() as data:
-        with lab.Cluster(config=config, timers=lab.LAB, data=data) as c:
+        with lab.Cluster(*flags, config=config, timers=lab.LAB, data=data) as c:
             c.http_headers = {"Authorization": f"Bearer {HTTP_TOKEN}"}
             if int(version) >= 10 and not release:
                 fill_new_logs(c)
@@ -397,6 +399,8 @@ def write(ending: str, version: str, release: str | None = None) -> None:
         # A megabyte of filler that a start creates again.
         skipped.append("--exclude=minikafka-*reserve")
         name = f"release-{release}" if release else f"format-{version}"
+        if layout:
+            name += f"-{layout}"
         archive = FIXTURES / f"{name}-{ending}.tar.gz"
         subprocess.run(["tar", "czSf", archive, *skipped, "-C", data, "."], check=True)
 

@@ -181,7 +181,12 @@ def test_clients_lose_nothing_in_an_upgrade_and_back(previous, layout):
 @pytest.mark.upgrade
 @pytest.mark.parametrize(
     ("archive", "its_level"),
-    [("release-0.2.0-stopped", 0), ("release-0.3.0-stopped", 1), ("release-0.4.0-stopped", 2)],
+    [
+        ("release-0.2.0-stopped", 0),
+        ("release-0.3.0-stopped", 1),
+        ("release-0.3.0-combined-stopped", 1),
+        ("release-0.4.0-stopped", 2),
+    ],
 )
 def test_an_unfinalized_cluster_is_upgraded_rolled_back_and_finalized(previous, archive, its_level, tmp_path):
     """A node is too old by the highest level that it supports, whatever level its cluster has finalized."""

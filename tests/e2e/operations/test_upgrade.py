@@ -31,6 +31,7 @@ from upgrade_fixture import (
 RELEASES = {
     "release-0.2.0": 5,
     "release-0.3.0": 6,
+    "release-0.3.0-combined": 6,
     "release-0.4.0": 8,
     "release-0.5.0": 9,
     "release-0.6.0": 10,
@@ -54,7 +55,7 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
     version = ARCHIVES[name]
     subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
     identities = {path: path.read_text() for path in tmp_path.rglob("meta.properties")}
-    assert len(identities) == 6
+    assert len(identities) == (3 if "combined" in name else 6)
     has_superseded_logs = any(tmp_path.rglob("minikafka-superseded-logs"))
     has_new_logs = any(tmp_path.rglob("minikafka-new-logs"))
     # The second start opens what this build made of the old files.
