@@ -29,11 +29,11 @@
 //! The modules form layers, and each imports only from its own layer or those below:
 //!
 //! 1. `run`, `server`: assembly, start-up and shutdown.
-//! 2. `kafka`, `rpc`, `http`, `explain`: request handlers.
+//! 2. `kafka`, `rpc`, `http`, `diagnostics::explain`: request handlers.
 //! 3. `coordinator`, `controller_link`, `metadata_publisher`, `fetcher`, `log_maintenance`,
 //!    `disk_watchdog`: background tasks.
 //! 4. `replica_manager`: appends, reads and replica timers.
-//! 5. `scheduler`, `metadata_cache`, `diagnostics`, `partition`, `metrics`, `settings` and the other shared
+//! 5. `scheduler`, `metadata_cache`, the rest of `diagnostics`, `partition`, `metrics`, `settings` and the other shared
 //!    types.
 
 mod controller_link;
@@ -44,7 +44,6 @@ mod disk_slots;
 mod disk_watchdog;
 mod error_code;
 mod event;
-mod explain;
 mod faulty_link;
 mod fetch_codec;
 mod fetcher;

@@ -18,7 +18,7 @@ GROUP_MODULES = ["group_consumer::", "group_delivery::", "group_partitions::", "
 
 
 def run(modules: list[str], brokers: int) -> int:
-    lines = (ROOT / "testing/tests/it/group_fixture.properties").read_text().splitlines()
+    lines = (ROOT / "client/tests/it/group_fixture.properties").read_text().splitlines()
     config = dict(line.split("=") for line in lines)
     with (
         tempfile.TemporaryDirectory() as directory,

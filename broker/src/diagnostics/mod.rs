@@ -1,11 +1,12 @@
 //! Records what the broker does: events, metrics, clients, write traces and disk and follower timings.
 //!
-//! The `explain` and `http` modules read these records. No replication decision uses them, with one
+//! [`explain`] answers queries from these records, and the `http` module shows them. No replication decision uses them, with one
 //! exception: the disk timings also drive the scheduler and the disk watchdog, which reports hung replicas.
 
 mod awake_time;
 mod clients;
 mod disk_monitor;
+pub(crate) mod explain;
 mod followers;
 pub(crate) mod log_history;
 mod losses;

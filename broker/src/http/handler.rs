@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::gauges::Gauges;
 use super::state::StateReader;
 use crate::diagnostics::Diagnostics;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 use crate::partition::Logs;
 use crate::settings::BrokerSettings;
 use crate::status::BrokerEpochCell;

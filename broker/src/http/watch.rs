@@ -10,7 +10,7 @@ use minikafka_watch::{
     BrokerReport, Fetcher, Led, Log, Metadata, NodeCondition, WatchRequest, partition_key,
 };
 
-use crate::explain::{Explainer, late_followers};
+use crate::diagnostics::explain::{Explainer, late_followers};
 use crate::partition::Partition;
 
 /// How many of a log's newest leader epochs are reported.

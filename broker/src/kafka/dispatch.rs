@@ -50,7 +50,7 @@ use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::{GroupCoordinator, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::Stopwatch;
 use crate::partition::Logs;

@@ -29,7 +29,7 @@ use super::fetch_route;
 use super::replica_service::ReplicaService;
 use super::response_body::send;
 use super::transaction_service::TransactionService;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 use crate::fetch_codec::FETCH_PATH;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, SEND_BUFFER, STREAM_WINDOW};
 

@@ -29,7 +29,7 @@ use crate::controller_link::{ControllerLink, Forwarder, LifecycleEnd, LinkParts}
 use crate::diagnostics::{Diagnostics, SLOW_APPEND, SurveyThread};
 use crate::disk_watchdog::WatchdogThread;
 use crate::event::{NodeEvent, reason_of};
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::http::BrokerHttp;
 use crate::kafka::ListenerSecurity;

@@ -13,7 +13,7 @@ use crate::controller_link::{Controllers, Forwarder, ProducerIds, SecondCluster}
 use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::{Diagnostics, DiskMonitor};
 use crate::disk_watchdog::DiskWatchdog;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager, Truncations};
 use crate::hangs::io_timeout;
 use crate::http::{BrokerHttp, Gauges, StateReader};

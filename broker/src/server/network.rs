@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::components::Components;
 use super::error::StartError;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 use crate::kafka::{Acceptor, BoundListener, KafkaApis, ListenerSecurity, SecuredListeners, accept_all};
 use crate::rpc::{CONNECTIONS, ReplicaService, serve_grpc};
 use crate::status::ListenerState;

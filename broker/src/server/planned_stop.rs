@@ -7,7 +7,7 @@ use minikafka_model::BrokerId;
 use minikafka_proto::announce_stop;
 use minikafka_replication::PlannedStop;
 
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 
 /// Announces this broker's stop to the leaders of its partitions, so that stragglers can rejoin first. A
 /// straggler is a slow follower that its leader holds out of the ISR (`minikafka.replica.straggler.ms`).

@@ -1,7 +1,7 @@
 //! Joins a group's assignment, offsets and commit history into its positions, for `explain`.
 //!
 //! A *position* is what the coordinator knows of a group in one partition: the committed offset, how that has
-//! moved, and which member owns the partition. This file only reports. `core/explain` draws the conclusions.
+//! moved, and which member owns the partition. This file only reports. `diagnostics/explain` draws the conclusions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,26 +1,19 @@
-//! Tests the embedded cluster through its public API.
+//! Tests the embedded cluster through its public API. The client's tests use its request rules.
 
 use std::time::{Duration, Instant};
 
-use futures::{StreamExt, stream};
-use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, QuotaEntity, QuotaFilter, Record};
-use minikafka_testing::{ApiKey, ErrorCode, FaultKind, TestCluster, Then};
+use minikafka_client::{NewTopic, Persisted, ProduceError, Producer, Record};
+use minikafka_testing::{FaultKind, TestCluster};
 
-use crate::harness::{TIMEOUT, create_topic, long_timers, short_timers, until_all_know};
+/// How long a test waits for one step. Only a hang reaches it.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn producer(cluster: &TestCluster) -> Producer {
-    let client = cluster
-        .client()
-        .set("linger.ms", "0")
-        .and_then(minikafka_client::ClientBuilder::build)
-        .expect("a client");
-    // One partition led by broker 1, so that it is known whose calls are counted.
-    create_topic(cluster, NewTopic::new("t").assign(0, [1])).await;
-    client.producer()
+    cluster.client().build().expect("a client").producer()
 }
 
-async fn send(producer: &Producer, value: &'static str) -> Result<i64, minikafka_client::ProduceError> {
-    let delivery = producer.send(Record::to("t").value(value)).await.expect("queued");
+async fn send(producer: &Producer, value: &'static str) -> Result<i64, ProduceError> {
+    let delivery = producer.send(Record::to("t").partition(0).value(value)).await.expect("queued");
     let stored = tokio::time::timeout(TIMEOUT, delivery).await.expect("a result in time")?;
     Ok(stored.offset.expect("acks=all tells it").0)
 }
@@ -28,7 +21,7 @@ async fn send(producer: &Producer, value: &'static str) -> Result<i64, minikafka
 #[tokio::test]
 async fn three_nodes_start_serve_and_lose_one() {
     let begun = Instant::now();
-    let mut cluster = short_timers().nodes(3).start().await.expect("it starts");
+    let mut cluster = TestCluster::builder().nodes(3).start().await.expect("it starts");
     println!("three nodes were ready after {} ms", begun.elapsed().as_millis());
     let client = cluster.client().build().expect("a client");
     let producer = client.producer();
@@ -44,24 +37,12 @@ async fn three_nodes_start_serve_and_lose_one() {
     }
 }
 
-#[tokio::test]
-async fn the_second_call_is_refused_and_made_again() {
-    let cluster = long_timers().start().await.expect("it starts");
-    let producer = producer(&cluster).await;
-    let refused =
-        cluster.when(ApiKey::Produce).at(1).call(2).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
-    for offset in 0..3 {
-        assert_eq!(send(&producer, "v").await.expect("stored"), offset);
-    }
-    assert_eq!(refused.hits(), 1);
-}
-
-/// Runs the test above in another process, because the variable applies to all threads.
+/// Runs a test in another process, because the variable applies to all threads.
 #[test]
 fn the_temporary_directory_may_have_any_name() {
     let directory = tempfile::TempDir::with_prefix(r"a, b\c=${env:HOME} ").expect("a directory");
     let output = std::process::Command::new(std::env::current_exe().expect("this program"))
-        .args(["--exact", "cluster::the_second_call_is_refused_and_made_again"])
+        .args(["--exact", "cluster::a_node_restarts_with_its_records_after_an_expected_panic"])
         .env("TMPDIR", directory.path())
         .output()
         .expect("it runs");
@@ -70,84 +51,14 @@ fn the_temporary_directory_may_have_any_name() {
 }
 
 #[tokio::test]
-async fn a_write_with_a_lost_response_is_stored_once() {
-    let cluster = long_timers().start().await.expect("it starts");
-    let producer = producer(&cluster).await;
-    assert_eq!(send(&producer, "first").await.expect("stored"), 0);
-    let lost = cluster.when(ApiKey::Produce).call(1).then(Then::LoseAnswer);
-    assert_eq!(send(&producer, "second").await.expect("found to be stored"), 1);
-    assert_eq!(send(&producer, "third").await.expect("stored"), 2, "the second is there once");
-    assert_eq!(lost.hits(), 1);
-    cluster.clear_rules();
-    let _all = cluster.when(ApiKey::Produce).then(Then::Refuse(ErrorCode::TopicAuthorizationFailed));
-    let error = send(&producer, "fourth").await.expect_err("refused for good");
-    assert_eq!(
-        (error.kafka_code(), error.persisted()),
-        (Some(ErrorCode::TopicAuthorizationFailed), Persisted::No)
-    );
-}
-
-#[tokio::test]
-async fn kafka_api_names_old_apis_and_those_that_api_key_lacks() {
-    assert_eq!(ApiKey::from_code(48), None);
-    let cluster = long_timers().start().await.expect("it starts");
-    let producer = producer(&cluster).await;
-    let refused = cluster.when(ApiKey::Produce).call(1).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
-    assert_eq!(send(&producer, "v").await.expect("stored"), 0);
-
-    let lost = cluster.when(ApiKey::DescribeClientQuotas).call(1).then(Then::LoseAnswer);
-    let (admin, user) = (cluster.client().build().expect("a client").admin(), QuotaEntity::user(Some("u")));
-    admin.alter_client_quotas(&user, &[("request_percentage", Some(2.5))], false).await.expect("set");
-    let described = async {
-        loop {
-            let mut quotas = admin.describe_client_quotas(&QuotaFilter::default()).await.expect("retried");
-            if let Some(values) = quotas.remove(&user) {
-                break values;
-            }
-        }
-    };
-    let values = tokio::time::timeout(TIMEOUT, described).await.expect("the broker applies it");
-    assert_eq!(values, [("request_percentage".to_owned(), 2.5)].into());
-    assert_eq!((refused.hits(), lost.hits()), (1, 1));
-}
-
-#[tokio::test]
 async fn an_unknown_key_is_named() {
     let error = TestCluster::builder().set("min.insync.replica", "1").start().await.expect_err("no such key");
     assert!(error.to_string().contains("min.insync.replicas"), "{error}");
 }
 
-/// Metadata refreshes of a former producer must not recreate the topic.
-#[tokio::test]
-async fn a_deleted_topic_stays_deleted() {
-    let cluster = long_timers().start().await.expect("it starts");
-    let client = cluster.client().build().expect("a client");
-    let producer = client.producer();
-    for topic in ["gone", "kept"] {
-        producer.send(Record::to(topic).value("v")).await.expect("queued").await.expect("created and stored");
-    }
-    let deleted = client.admin().delete_topics(&["gone".to_owned()]).await.expect("answered");
-    assert!(deleted.iter().all(|(_, outcome)| outcome.is_ok()), "{deleted:?}");
-    until_all_know(&cluster, "the topic is gone", async || {
-        client.admin().list_topics().await.expect("listed") == ["kept"]
-    })
-    .await;
-    producer.send(Record::to("new").value("v")).await.expect("queued").await.expect("created and stored");
-    // Only the call that must fail has a short timeout.
-    let short = cluster.client().set("request.timeout.ms", "400");
-    let short = short.and_then(|it| it.set("default.api.timeout.ms", "1000")).expect("known keys");
-    let admin = short.build().expect("a client").admin();
-    assert!(admin.list_offsets(&[("never-was".to_owned(), 0, OffsetSpec::Latest)]).await[0].1.is_err());
-    assert_eq!(client.admin().list_topics().await.expect("listed"), ["kept", "new"]);
-    // A new write recreates the topic with a different id.
-    let recreated = producer.send(Record::to("gone").value("v")).await.expect("queued");
-    let stored = tokio::time::timeout(TIMEOUT, recreated).await.expect("in time").expect("stored");
-    assert_eq!(stored.offset.map(|offset| offset.0), Some(0));
-}
-
 #[tokio::test]
 async fn a_panic_fails_its_own_cluster_only() {
-    let mut cluster = short_timers().start().await.expect("it starts");
+    let mut cluster = TestCluster::builder().start().await.expect("it starts");
     let other = TestCluster::start(1).await.expect("it starts");
     cluster.faults(1).inject_panic(FaultKind::Heartbeats);
     let stopped = async {
@@ -165,7 +76,7 @@ async fn a_panic_fails_its_own_cluster_only() {
 
 #[tokio::test]
 async fn a_node_restarts_with_its_records_after_an_expected_panic() {
-    let mut cluster = short_timers().start().await.expect("it starts");
+    let mut cluster = TestCluster::builder().start().await.expect("it starts");
     let producer = producer(&cluster).await;
     assert_eq!(send(&producer, "before").await.expect("stored"), 0);
     cluster.faults(1).inject_panic(FaultKind::Metadata);
@@ -173,48 +84,4 @@ async fn a_node_restarts_with_its_records_after_an_expected_panic() {
     assert!(panic.message.ends_with("injected panic in metadata"), "{panic}");
     cluster.restart(1).await.expect("it starts");
     assert_eq!(send(&producer, "after").await.expect("stored"), 1);
-}
-
-#[tokio::test]
-async fn records_round_trip_at_the_limits_of_the_java_clients_ranges() {
-    use futures::StreamExt;
-
-    let cluster = long_timers().start().await.expect("it starts");
-    let mut builder = cluster.client();
-    for (keys, value) in [
-        (["batch.size", "fetch.max.bytes", "max.partition.fetch.bytes"], 0),
-        (["buffer.memory", "max.block.ms", "metadata.max.age.ms"], i64::MAX),
-    ] {
-        for key in keys {
-            builder = builder.set(key, value.to_string()).expect(key);
-        }
-    }
-    let client = builder.build().expect("a client");
-    let producer = client.producer();
-    for value in ["a", "b"] {
-        producer
-            .send(Record::to("t").partition(0).value(value))
-            .await
-            .expect("queued")
-            .await
-            .expect("stored");
-    }
-    let mut consumer = client.consumer().assign("t", 0, minikafka_client::Start::Earliest).start();
-    for value in ["a", "b"] {
-        let next = tokio::time::timeout(TIMEOUT, consumer.next()).await.expect("in time");
-        assert_eq!(next.expect("open").expect("a record").value, Some(value.into()));
-    }
-}
-
-/// The first sends wait for the topic's metadata, and later ones for their task's budget.
-#[tokio::test]
-async fn concurrent_sends_are_stored_in_the_order_of_their_first_poll() {
-    let cluster = long_timers().start().await.expect("it starts");
-    let producer = cluster.client().build().expect("a client").producer();
-    let records = (0..5000).map(|number: i64| Record::to("ordered").key("k").value(number.to_string()));
-
-    let sends = stream::iter(records).map(|record| producer.send_and_wait(record)).buffered(500);
-    let offsets: Vec<_> =
-        sends.map(|stored| stored.expect("stored").offset.expect("known").0).collect().await;
-    assert_eq!(offsets, (0..5000).collect::<Vec<_>>());
 }

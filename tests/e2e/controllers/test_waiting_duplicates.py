@@ -1,4 +1,4 @@
-"""`wait safe-to-stop` while another process waits for the node's id. core/watch tests the rule itself."""
+"""`wait safe-to-stop` while another process waits for the node's id. diagnostics/watch tests the rule itself."""
 
 import pytest
 from cluster import eventually

@@ -1,4 +1,4 @@
-"""`lab slow-link` on real processes. core/lab tests which predictions it makes."""
+"""`lab slow-link` on real processes. diagnostics/lab tests which predictions it makes."""
 
 import json
 import re

@@ -88,7 +88,7 @@ def test_the_architecture_has_a_line_for_each_crate():
     tree = (ROOT / "ARCHITECTURE.md").read_text().split("## Directories")[1].split("```")[1]
     crates = {
         it.parent.name
-        for top in (".", "core", "runtime", "tools")
+        for top in (".", "core", "diagnostics", "runtime", "tools")
         for it in (ROOT / top).glob("*/Cargo.toml")
     }
     assert crates - set(re.findall(r"(?m)^ *([\w-]+)/ ", tree)) == set()

@@ -1,4 +1,4 @@
-"""`minikafka wait safe-to-stop` and `/health/safe-to-stop`. The rules have table tests in core/watch."""
+"""`minikafka wait safe-to-stop` and `/health/safe-to-stop`. The rules have table tests in diagnostics/watch."""
 
 import json
 import urllib.error

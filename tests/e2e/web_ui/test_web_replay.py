@@ -341,7 +341,7 @@ def test_both_languages_cover_every_message_and_server_code(page):
         assert set(re.findall(r"{(\w+)}", en[key])) == set(re.findall(r"{(\w+)}", zh[key])), key
     assert zh["page.replication"] != zh["copy"]
 
-    rules = (ROOT / "core/explain/src/client_activity.rs").read_text().split("fn warnings")[1].split("\n}")[0]
+    rules = (ROOT / "diagnostics/explain/src/client_activity.rs").read_text().split("fn warnings")[1].split("\n}")[0]
     warnings = re.findall(r'"([a-z0-9_]+)",', rules)
     assert len(warnings) >= 9
     assert {f"{group}.{code}" for code in warnings for group in ("warning", "advice")} <= zh.keys()
@@ -351,13 +351,13 @@ def test_both_languages_cover_every_message_and_server_code(page):
         ("core/control/src/event.rs", "ControlEvent", ["event", "change"]),
         ("core/replication/src/event.rs", "ReplicaEvent", ["event", "change"]),
         ("core/log-manager/src/event.rs", "LogEvent", ["event", "change"]),
-        ("core/lab/src/view.rs", "Severity", ["health"]),
-        ("core/lab/src/view.rs", "State", ["state"]),
-        ("core/lab/src/view.rs", "LagCause", ["lag"]),
-        ("core/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
-        ("core/explain/src/stage.rs", "Stage", ["record_step"]),
-        ("core/explain/src/evidence.rs", "EvidenceKind", ["evidence"]),
-        ("core/explain/src/explanation.rs", "Outcome", ["verdict"]),
+        ("diagnostics/lab/src/view.rs", "Severity", ["health"]),
+        ("diagnostics/lab/src/view.rs", "State", ["state"]),
+        ("diagnostics/lab/src/view.rs", "LagCause", ["lag"]),
+        ("diagnostics/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
+        ("diagnostics/explain/src/stage.rs", "Stage", ["record_step"]),
+        ("diagnostics/explain/src/evidence.rs", "EvidenceKind", ["evidence"]),
+        ("diagnostics/explain/src/explanation.rs", "Outcome", ["verdict"]),
     ]:
         codes = variants(path, name)
         missing = [code for code in codes if not any(f"{group}.{code}" in en for group in groups)]

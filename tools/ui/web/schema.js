@@ -1,4 +1,4 @@
-// The records that the server streams (core/lab/src/view.rs). Each schema both checks a value at run time and
+// The records that the server streams (diagnostics/lab/src/view.rs). Each schema both checks a value at run time and
 // gives it a static type. Unknown fields are ignored, so recordings of newer versions still open.
 
 /**

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::query_params::{Params, param};
 use super::{log_queries, release};
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 
 /// Whether a request carries a query.
 pub(crate) fn is_query(frame: &RequestFrame) -> bool {

@@ -13,7 +13,7 @@ use minikafka_wire::elect_leaders::{
 use super::outcome::{ApiError, api_error, of_item};
 use super::waiting_partitions;
 use crate::controller_link::Forwarder;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 
 // The election types of a request.
 const PREFERRED: i8 = 0;

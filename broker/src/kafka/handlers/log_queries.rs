@@ -6,7 +6,7 @@ use minikafka_storage::ReadLimit;
 use minikafka_watch::{LogPage, LogRange};
 
 use super::query_params::{Params, param};
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 
 /// The most bytes in a page, unless its only batch is larger.
 const MAX_PAGE_BYTES: usize = 1 << 20;

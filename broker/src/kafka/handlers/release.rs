@@ -7,7 +7,7 @@ use minikafka_replication::ReleaseScope;
 use minikafka_watch::release::ReleasedPartition;
 
 use super::query_params::{Params, param};
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 
 /// Releases the waiting partitions within the scope that `type` names. The optional parameters `topics` and
 /// `partitions` are comma-separated lists that narrow the selection.

@@ -20,7 +20,7 @@ use minikafka_watch::collect::{encode, query_node};
 use minikafka_watch::release::ReleasedPartition;
 
 use super::outcome::ApiError;
-use crate::explain::Explainer;
+use crate::diagnostics::explain::Explainer;
 
 /// A topic and a partition index.
 pub(super) type PartitionName = (String, i32);

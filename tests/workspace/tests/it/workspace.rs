@@ -267,7 +267,7 @@ fn allowed_dependencies_include_transitive_ones() {
 #[test]
 fn sans_io_crates_use_no_io_libraries() {
     for (member, path) in members() {
-        if path.parent().is_some_and(|p| p.ends_with("core")) {
+        if path.parent().is_some_and(|p| p.ends_with("core") || p.ends_with("diagnostics")) {
             for name in dependencies(&path.join("Cargo.toml"), false) {
                 assert!(
                     !IO_LIBRARIES.contains(&name.as_str()),

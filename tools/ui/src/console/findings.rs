@@ -1,6 +1,6 @@
 //! Fetches the findings of `explain` for the pages of the web UI. A *finding* is a diagnosis about a node,
 //! client, topic or group, such as partitions that no member owns. The brokers compute them, with the rules
-//! in `core/explain`.
+//! in `diagnostics/explain`.
 
 use std::sync::Arc;
 use std::time::Duration;

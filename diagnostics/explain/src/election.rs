@@ -2,7 +2,7 @@
 //! [`Election`].
 //!
 //! They cannot call the controller's own code, because they have only what the nodes report, and a broker
-//! does not link the controller crate. A property test in `core/lab` compares each of them with the
+//! does not link the controller crate. A property test in `diagnostics/lab` compares each of them with the
 //! controller's `change_partition`.
 
 use minikafka_model::BrokerId;
