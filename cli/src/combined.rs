@@ -204,9 +204,9 @@ impl HttpHandler for CombinedHandler {
         self.broker.config()
     }
 
-    fn ask(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
+    fn query(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
         // Either role can query all nodes, but only the broker knows the inter-broker listener.
-        self.broker.ask(query, params)
+        self.broker.query(query, params)
     }
 
     fn watch(&self, request: &str) -> serde_json::Result<Value> {

@@ -10,7 +10,6 @@ use minikafka_client::{Client, Offset, OffsetSpec, Start};
 use minikafka_command::{
     Connection, Failure, Kind, LocalCluster, Outcome, Output, connect, print_line, printable,
 };
-use minikafka_explain::PartitionHealth;
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -48,7 +47,9 @@ pub(crate) fn run(args: &Wait) -> Outcome {
     minikafka_command::run(async {
         let started = Instant::now();
         let text = match &args.condition {
-            WaitFor::Healthy(brokers) => poll_cluster(brokers, check_healthy).await,
+            WaitFor::Healthy(brokers) => {
+                poll_cluster(brokers, async |_, flags| check_healthy(flags).await).await
+            }
             WaitFor::SafeToStop { node, accept_permanent, lease, at, brokers } => {
                 return Box::pin(safe_to_stop::run(*node, at.as_deref(), *accept_permanent, *lease, brokers))
                     .await;
@@ -138,31 +139,11 @@ fn connection(args: &Brokers) -> Outcome<Connection> {
     Ok(cluster.map(|cluster| cluster.apply(&flags)).unwrap_or(flags))
 }
 
-async fn check_healthy(client: &Client, flags: &Connection) -> Outcome<ConditionState> {
+async fn check_healthy(flags: &Connection) -> Outcome<ConditionState> {
     let nodes: Diagnosis =
         flags.brokers()?.query_async("explain", &[("cluster", "health".to_owned())]).await?;
     // The cause `nothing` means that the diagnosis has found no problem.
-    if nodes.cause != "nothing" {
-        return Ok(Err(nodes.text));
-    }
-
-    // Check the ISRs too. Up to release 0.3.0 the diagnosis ignores replicas that are out of sync, and this
-    // command is used to upgrade such a cluster.
-    for topic in client.admin().describe_all_topics().await?.topics.values() {
-        for partition in topic.partitions.values() {
-            let health = PartitionHealth {
-                topic: &topic.name,
-                index: partition.index.0,
-                has_leader: partition.leader.is_some(),
-                replicas: partition.replicas.len(),
-                in_sync: partition.isr.len(),
-            };
-            if let Err(problem) = health.check() {
-                return Ok(Err(problem.to_string()));
-            }
-        }
-    }
-    Ok(Ok("the cluster is healthy".to_owned()))
+    Ok(if nodes.cause == "nothing" { Ok("the cluster is healthy".to_owned()) } else { Err(nodes.text) })
 }
 
 async fn check_stable(client: &Client, group: &str, members: Option<u32>) -> Outcome<ConditionState> {

@@ -39,7 +39,7 @@ fn partition(topic_id: &[u8], index: i32) -> Result<TopicPartition, DecodeError>
 }
 
 /// The highest level of `minikafka.version` that the caller supports, or 0 without a caller.
-fn max_level(caller: Option<&wire::Caller>) -> u16 {
+pub(crate) fn max_level(caller: Option<&wire::Caller>) -> u16 {
     caller.map_or(0, |caller| u16::try_from(caller.max_feature_level).unwrap_or(u16::MAX))
 }
 

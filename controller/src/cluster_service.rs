@@ -13,17 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_control::{Command, Response as ControlResponse};
+use minikafka_metadata::check_release;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, NOT_EXECUTED, Term,
-    WallMs,
+    BrokerEpoch, BrokerId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Term, WallMs,
 };
-use minikafka_node::{Direction, FaultKind, Shutdown};
-use minikafka_proto::cluster as wire;
+use minikafka_node::{Direction, FaultKind, Shutdown, WarningLimiter};
 use minikafka_proto::cluster::admin_response;
 use minikafka_proto::cluster::cluster_server::Cluster;
 use minikafka_proto::{
-    LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL, REQUEST_ID_HEADER, decode_founding,
-    encode_founding,
+    LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL, REQUEST_ID_HEADER, cluster as wire,
+    decode_founding, encode_founding,
 };
 use minikafka_quorum::{Claimant, CommandError, Cursor};
 use minikafka_raft::{RoleName, VoterChange, VoterStatus};
@@ -32,9 +31,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::admin_codec::{self, Operation};
-use crate::cluster_codec as codec;
-use crate::feed_stream;
+use crate::peers::MAX_REFUSALS_LOGGED;
 use crate::shared::{Contact, Reply, Shared, Work, WorkQueue};
+use crate::{cluster_codec as codec, feed_stream};
 
 /// The timeout of a command whose caller sets none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,6 +54,7 @@ pub(crate) struct ClusterService {
     shared: Arc<Shared>,
     queue: WorkQueue,
     shutdown: Shutdown,
+    refusals: Arc<WarningLimiter>,
 }
 
 /// The validated sender of a request.
@@ -68,7 +68,12 @@ type ErrorStatus = wire::Status;
 
 impl ClusterService {
     pub(crate) fn new(shared: Arc<Shared>, queue: WorkQueue, shutdown: Shutdown) -> ClusterService {
-        ClusterService { shared, queue, shutdown }
+        ClusterService {
+            shared,
+            queue,
+            shutdown,
+            refusals: Arc::new(WarningLimiter::new(MAX_REFUSALS_LOGGED, 1)),
+        }
     }
 
     /// Builds a response status, which always includes the active controller if it is known.
@@ -94,7 +99,7 @@ impl ClusterService {
         self.check_caller_as(Claimant::Node, caller)
     }
 
-    /// Checks that the caller has this controller's protocol level, cluster id and founding. The error
+    /// Checks that the caller runs a recent release, and has this controller's protocol level, cluster id and founding. The error
     /// message gives the values of both sides.
     ///
     /// A cluster is *founded* when its voters all start with empty directories. That can happen twice under
@@ -119,6 +124,11 @@ impl ClusterService {
             );
             return Err(self.status(ErrorCode::UnsupportedVersion, text));
         }
+        if let Err(why) = check_release(codec::max_level(Some(caller))) {
+            let text = format!("node {them} is too old: {why}");
+            self.refusals.warn(&text, &text);
+            return Err(self.status(ErrorCode::UnsupportedVersion, text));
+        }
         if caller.cluster_id != self.shared.cluster.0 {
             let text = format!(
                 "node {them} belongs to cluster '{}', controller {us} to cluster '{}'",
@@ -139,15 +149,22 @@ impl ClusterService {
         if founding.is_some() && self.shared.identity.founding().is_none() {
             // The caller belongs to a founded cluster, but this controller has no metadata. It may be about
             // to found a second cluster, which must not handle the request.
-            return Err(self.status(
-                ErrorCode::NotController,
-                format!("controller {us} has no metadata yet; {NOT_EXECUTED}"),
-            ));
+            return Err(
+                self.not_executed(ErrorCode::NotController, &format!("controller {us} has no metadata yet"))
+            );
         }
 
         let directory =
             codec::directory(&caller.directory_id).map_err(|reason| self.invalid_request(&reason))?;
         Ok(Caller { broker: BrokerId(them), directory })
+    }
+
+    fn command_error(&self, CommandError { code, message, not_executed }: CommandError) -> ErrorStatus {
+        wire::Status { not_executed, ..self.status(code, message) }
+    }
+
+    fn not_executed(&self, code: ErrorCode, cause: &str) -> ErrorStatus {
+        self.command_error(CommandError::not_executed(code, cause))
     }
 
     fn invalid_request(&self, reason: &str) -> ErrorStatus {
@@ -173,28 +190,31 @@ impl ClusterService {
         build_work: impl FnOnce(Mono, Reply) -> Work,
     ) -> Result<ControlResponse, ErrorStatus> {
         if self.shared.may_be_left_behind() {
-            return Err(self.stalled_error(NOT_EXECUTED));
+            return Err(self.stalled_error());
         }
 
         let deadline = self.shared.clock.mono().after(timeout.min(MAX_TIMEOUT));
         let (reply, response_receiver) = oneshot::channel();
         let is_queued = self.queue.try_send(build_work(deadline, reply));
         if !is_queued {
-            let text = "the controller is overloaded or shutting down; nothing was done";
-            return Err(self.status(ErrorCode::RequestTimedOut, text));
+            return Err(self
+                .not_executed(ErrorCode::RequestTimedOut, "the controller is overloaded or shutting down"));
         }
 
         let outcome = tokio::select! {
             biased;
             outcome = response_receiver => outcome,
-            () = self.wait_for_stall() => return Err(self.stalled_error("the outcome is unknown")),
+            () = self.wait_for_stall() => {
+                let text = format!("controller {} is stalled; the outcome is unknown", self.shared.id);
+                return Err(self.status(ErrorCode::NotController, text));
+            }
         };
         match outcome {
             Ok(Ok(ControlResponse::Refused(refusal))) => {
                 Err(self.status(refusal.code, refusal.message.unwrap_or_default()))
             }
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(CommandError { code, message })) => Err(self.status(code, message)),
+            Ok(Err(error)) => Err(self.command_error(error)),
             Err(_) => Err(self
                 .status(ErrorCode::NotController, "the controller is shutting down; the outcome is unknown")),
         }
@@ -207,10 +227,10 @@ impl ClusterService {
         }
     }
 
-    /// The error of a stalled controller. NOT_CONTROLLER makes the broker try the next controller. `outcome`
-    /// tells it whether the request may have been executed.
-    fn stalled_error(&self, outcome: &str) -> ErrorStatus {
-        self.status(ErrorCode::NotController, format!("controller {} is stalled; {outcome}", self.shared.id))
+    /// The error of a controller that is too stalled to begin a request. NOT_CONTROLLER makes the broker try the
+    /// next controller.
+    fn stalled_error(&self) -> ErrorStatus {
+        self.not_executed(ErrorCode::NotController, &format!("controller {} is stalled", self.shared.id))
     }
 
     /// Applies injected faults to a request (`In`) or a response (`Out`). Fails if one drops the message.
@@ -393,7 +413,7 @@ impl ClusterService {
         let now = self.shared.clock.now();
         let quorum = &published.quorum;
         if self.shared.may_be_left_behind() {
-            return Err(self.stalled_error(NOT_EXECUTED));
+            return Err(self.stalled_error());
         }
         if quorum.role != RoleName::Leader {
             return Err(self.status(ErrorCode::NotController, "this controller does not lead the quorum"));
@@ -582,7 +602,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::ConfirmMetadataResponse>, Status> {
         let request = request.into_inner();
         let status = match self.check_caller(request.caller.as_ref()) {
-            Ok(_) if self.shared.may_be_left_behind() => self.stalled_error(NOT_EXECUTED),
+            Ok(_) if self.shared.may_be_left_behind() => self.stalled_error(),
             Ok(caller) if self.shared.published.load().quorum.role != RoleName::Leader => {
                 if let Some(active) = request.unreachable_controller.map(ControllerId) {
                     self.queue.try_send(Work::Unreachable { broker: caller.broker, active });

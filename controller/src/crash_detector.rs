@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::Node;
 use minikafka_metadata::BrokerRegistration;
 use minikafka_node::Transport;
 use minikafka_node::net::host_port;
-use minikafka_proto::channel::Http2;
-use minikafka_proto::{DialError, Reached, Target};
+use minikafka_report::Node;
+use minikafka_rpc::channel::Http2;
+use minikafka_rpc::{DialError, Reached, Target};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 

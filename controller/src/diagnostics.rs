@@ -7,10 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{
-    BrokerLiveness, ControllerDiagnostics, Node, NodeDiagnostics, PartitionQuery, Query, QuorumDiagnostics,
-    Step, StepKind,
-};
+use minikafka_explain::Query;
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::config::Resolved;
 use minikafka_model::{Mono, TraceId};
@@ -18,14 +15,18 @@ use minikafka_node::NodeSecurity;
 use minikafka_node::net::host_port;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
-use minikafka_proto::{
-    NodeConnections, Peer, check_caller, decide_stop, describe_partition, identify, node_response,
-    read_query, steps_response,
-};
 use minikafka_quorum::ControllerEvent;
 use minikafka_raft::VoterStatus;
-use minikafka_watch::collect::queries::RelayedQuery;
-use minikafka_watch::{LeaseRequest, Metadata, StopError, StopQuery, StopVerdict, collect};
+use minikafka_report::{
+    BrokerLiveness, ControllerDiagnostics, Node, NodeCommand, NodeDiagnostics, NodeQuery, NodeRequest,
+    PartitionQuery, QuorumDiagnostics, Step, StepKind,
+};
+use minikafka_rpc::witness::{
+    check_caller, identity_response, node_response, read_request, response, steps_response,
+};
+use minikafka_rpc::{NodeConnections, Peer};
+use minikafka_watch::collect::describe_partition;
+use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, collect, decide_stop};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
@@ -133,8 +134,7 @@ impl DiagnosticsService {
 
     /// This controller's own view of the quorum, the brokers and the partition in `query`.
     ///
-    /// Only the active controller reports broker sessions. `quorum` and `stop_leases` are always set here,
-    /// and are optional only because older releases omit them.
+    /// Only the active controller reports broker sessions.
     pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> ControllerDiagnostics {
         let published = self.shared.published.load();
         let now = self.shared.clock.mono();
@@ -162,10 +162,10 @@ impl DiagnosticsService {
             partition: describe_partition(&published.image, &self.config, query),
             brokers: published.image.brokers().values().map(liveness).collect(),
             shortage: published.shortage.clone(),
-            quorum: Some(self.quorum(&published, now)),
+            quorum: self.quorum(&published, now),
             refused_nodes: self.shared.refused_nodes(),
             waiting_duplicates: self.shared.waiting_duplicates(),
-            stop_leases: Some(self.shared.stop_leases.lock().current(now)),
+            stop_leases: self.shared.stop_leases.lock().current(now),
             metadata_followers: self.shared.metadata_followers.lock().clone(),
         }
     }
@@ -193,41 +193,31 @@ impl DiagnosticsService {
             observers: quorum.observers.iter().map(|observer| observer.id).collect(),
             changing: self.shared.addresses.has_uncommitted_voter_change(),
             stopping: self.shared.is_stopping(),
-            incarnation: Some(self.shared.incarnation),
+            incarnation: self.shared.incarnation,
         }
     }
 }
 
 #[tonic::async_trait]
 impl Witness for DiagnosticsService {
-    /// Serves four kinds of request, which share this RPC:
-    ///
-    /// 1. A request for this node's identity. Only this kind is open to callers of another cluster.
-    /// 2. A `LeaseRequest`, with which `safe-to-stop` reserves the right to stop a node.
-    /// 3. A `RelayedQuery`, which this controller forwards to a node that the caller cannot reach.
-    /// 4. A query for this controller's state. Any other request is parsed as this kind.
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
-        let request = request.get_ref();
-        let node = Node::Controller(self.shared.id.to_string());
-        if let Some(identity) = identify(request, &self.shared.cluster, node, &self.shared.identity) {
-            return Ok(Response::new(identity));
-        }
-
-        check_caller(&request.cluster_id, request.protocol_level, &self.shared.cluster)?;
-        if let Ok(lease) = serde_json::from_str::<LeaseRequest>(&request.question) {
-            let is_granted =
-                self.shared.stop_leases.lock().take(self.shared.clock.mono(), self.shared.id, &lease);
-            return Ok(Response::new(FactsResponse { facts: is_granted.to_string() }));
-        }
-
-        if let Ok(relayed) = serde_json::from_str::<RelayedQuery>(&request.question) {
-            return self.connections().relay(relayed).await;
-        }
-
-        let query = read_query(request)?;
-        let diagnostics =
-            NodeDiagnostics { broker: None, controller: Some(DiagnosticsService::diagnostics(self, &query)) };
-        Ok(Response::new(node_response(&diagnostics, &self.security)))
+        let Shared { id, cluster, identity, clock, stop_leases, .. } = &*self.shared;
+        let response = match read_request(request.get_ref(), cluster)? {
+            NodeRequest::Identity => identity_response(cluster, Node::Controller(id.to_string()), identity),
+            NodeRequest::Relay(relayed) => self.connections().relay(relayed).await?,
+            NodeRequest::Query(NodeQuery::State(query)) => {
+                let controller = Some(DiagnosticsService::diagnostics(self, &query));
+                node_response(&NodeDiagnostics { broker: None, controller }, &self.security)
+            }
+            NodeRequest::Command(NodeCommand::TakeLease(lease)) => {
+                response(&stop_leases.lock().take(clock.mono(), *id, &lease))
+            }
+            NodeRequest::Query(NodeQuery::Broker(_))
+            | NodeRequest::Command(NodeCommand::AnnounceStop(_) | NodeCommand::Release(_)) => {
+                return Err(Status::invalid_argument("only a broker serves this request"));
+            }
+        };
+        Ok(Response::new(response))
     }
 
     /// Returns this controller's part of a write's trace: its changes to the partitions involved.

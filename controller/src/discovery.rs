@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::ControllerId;
 use minikafka_node::{Transport, WarningLimiter};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{AdminRequest, Caller, DescribeQuorum, Status};
-use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, Target, encode_founding};
+use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, encode_founding};
+use minikafka_report::Node;
+use minikafka_rpc::Target;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -103,7 +104,7 @@ impl Discovery {
             target.channel(|endpoint| endpoint, |stream| stream).await.map_err(|error| error.to_string())?;
 
         // If all voters have moved to new addresses, this is how they find each other.
-        if let Some(Node::Controller(id)) = reached.node
+        if let Node::Controller(id) = reached.node
             && let Ok(id) = id.parse()
         {
             shared.addresses.record_discovered(ControllerId(id), server.to_owned());

@@ -12,7 +12,7 @@
 
 use std::sync::atomic::Ordering;
 
-use minikafka_metadata::{IDENTITY_LEVEL, MAX_LEVEL};
+use minikafka_metadata::{MAX_LEVEL, check_release};
 use minikafka_model::{ControllerId, Founding, MetadataOffset};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::{Envelope, Hello};
@@ -78,19 +78,14 @@ pub(crate) fn check(
         ));
     }
 
+    let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
+    check_release(max_level).map_err(|why| format!("controller {them} is too old: {why}"))?;
+
     let id = ControllerId(them);
     // A peer of another founding is remembered as a `Claimant`. An active controller that counts this one
     // among its voters is the most serious kind, because it shows that the other cluster has a quorum.
     let claimant = if hello.leads_receiver { Claimant::Leader(id) } else { Claimant::Controller(id) };
     shared.check_founding(claimant, founding)?;
-
-    // An older release sends no founding, so it has passed the check above. But it can only run in a cluster
-    // whose founding has no id. If our voters are static and it is not one of them, check it as if it had
-    // sent such a founding.
-    let is_older_release = hello.max_feature_level < IDENTITY_LEVEL.into();
-    if is_older_release && !shared.addresses.is_dynamic() && !shared.addresses.voters().contains_key(&id) {
-        shared.check_founding(Claimant::OlderRelease(id), Some(Founding::WITHOUT_ID))?;
-    }
 
     if let Some(conflict) = find_id_conflict(shared, id, hello)? {
         shared.refusals.lock().record_duplicate(
@@ -106,7 +101,6 @@ pub(crate) fn check(
     check_not_superseded(shared, hello).map_err(|superseded| superseded.to_string())?;
     check_membership(shared, id, hello)?;
 
-    let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
     let supported = shared.published.load().image.check_node_level(max_level);
     supported.map_err(|why| format!("controller {them} is too old: {why}"))?;
     Ok((id, max_level))

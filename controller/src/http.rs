@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{NodeDiagnostics, PartitionQuery, Query};
+use minikafka_explain::Query;
 use minikafka_model::TraceId;
 use minikafka_node::net::split_host_port;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
-use minikafka_proto::address_faults;
 use minikafka_raft::VoterStatus;
+use minikafka_report::{NodeDiagnostics, PartitionQuery};
+use minikafka_rpc::witness::address_faults;
 use minikafka_watch::{ControllerReport, Metadata, NodeCondition, Raft, Roles, WatchRequest};
 use serde_json::{Value, json};
 
@@ -85,7 +86,7 @@ impl HttpHandler for ControllerHttpHandler {
     }
 
     /// Runs a diagnostic query across the cluster's nodes. `params` are the parameters of the HTTP request.
-    fn ask(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
+    fn query(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
         let diagnostics = self.diagnostics.clone();
         match query {
             DiagnosticQuery::Explain => {
@@ -115,23 +116,23 @@ impl HttpHandler for ControllerHttpHandler {
         };
 
         let report = ControllerReport {
-            id: Some(self.shared.id.0),
+            id: self.shared.id.0,
             raft: Raft { role: quorum.role.word().to_owned(), term: quorum.term.0, active: *active },
             voters: self.shared.addresses.voters().len(),
             voter_ids: quorum.voters.iter().map(|voter| voter.id.0).collect(),
             session_ms: ms(control.session_timeout),
-            // The longest election timeout (`patience`), plus the longest wait before a failed election is
+            // The longest election timeout, plus the longest wait before a failed election is
             // retried.
-            election_ms: ms(timers.patience.max + timers.retry.max),
+            election_ms: ms(timers.election_timeout.max + timers.retry.max),
             fast_failover: self.settings.fast_failover(),
             sessions_ms: sessions.iter().filter_map(|(id, left)| left.map(|left| (id.0, ms(left)))).collect(),
             metadata: Metadata::summarize(request.metadata_offset, image, config),
-            facts: request.evaluate(|query| Some(diagnostics(query))),
-            default_unclean: Some(image.default_replication_config(config, None).unclean_leader_election),
-            condition: Some(NodeCondition {
+            partitions: request.evaluate(|query| Some(diagnostics(query))),
+            default_unclean: image.default_replication_config(config, None).unclean_leader_election,
+            condition: NodeCondition {
                 diagnostics: diagnostics(&PartitionQuery::without_partition()),
                 address_faults: address_faults(&self.diagnostics.security),
-            }),
+            },
         };
         serde_json::to_value(Roles { broker: None, controller: Some(report) })
     }

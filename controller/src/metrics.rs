@@ -1,9 +1,9 @@
 //! The controller's metrics for `/metrics`.
 
-use minikafka_explain::RefusalReason;
 use minikafka_metadata::Image;
 use minikafka_model::metric::controller as metric;
 use minikafka_node::Scrape;
+use minikafka_report::RefusalReason;
 
 use crate::shared::{PublishedState, Shared};
 

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::Node;
 use minikafka_model::ControllerId;
 use minikafka_node::{Shutdown, Transport, WarningLimiter};
 use minikafka_proto::raft::envelope::Body;
@@ -15,9 +14,11 @@ use minikafka_proto::raft::raft_client::RaftClient;
 use minikafka_proto::raft::raft_server::Raft;
 use minikafka_proto::raft::{Envelope, Refusal};
 use minikafka_proto::window::MIN_WINDOW;
-use minikafka_proto::{Target, decode_founding, encode_founding};
+use minikafka_proto::{decode_founding, encode_founding};
 use minikafka_quorum::Claimant;
 use minikafka_raft::Message;
+use minikafka_report::Node;
+use minikafka_rpc::Target;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -43,7 +44,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between pings on a silent connection.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// The most distinct refusals that are logged per `WarningLimiter` period. A refused peer keeps reconnecting.
-const MAX_REFUSALS_LOGGED: usize = 16;
+pub(crate) const MAX_REFUSALS_LOGGED: usize = 16;
 /// The largest HTTP/2 frame. It is sized for snapshots: small frames slow their transfer by a fifth or more.
 pub(crate) const HTTP2_FRAME_BYTES: u32 = 256 << 10;
 

@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use minikafka_control::Duplicate;
-use minikafka_explain::{RefusalReason, RefusedNode, WaitingDuplicate};
 use minikafka_model::{ControllerId, Founding, FoundingMismatch, Mono};
 use minikafka_quorum::{Claim, Claimant, Claims};
+use minikafka_report::{RefusalReason, RefusedNode, WaitingDuplicate};
 
 /// How long a duplicate is listed after its last attempt. This is longer than systemd waits before it
 /// restarts a node, so a duplicate that exits and restarts stays listed.

@@ -155,7 +155,7 @@ impl Controller {
         let queue = WorkQueue(sender);
         let diagnostics = DiagnosticsService {
             config: Arc::new(settings.node_config()),
-            voter_timeout: settings.timers.patience.min,
+            voter_timeout: settings.timers.election_timeout.min,
             shared: Arc::clone(&shared),
             broker_listener: settings.broker_listener.clone(),
             security,
@@ -191,7 +191,7 @@ impl Controller {
             stop_network,
             stop_http,
             hand_over_timeout: settings.timers.transfer + HAND_OVER_MARGIN,
-            reconnect_timeout: settings.timers.patience.min / 2,
+            reconnect_timeout: settings.timers.election_timeout.min / 2,
             panics,
             _lock: lock,
         })
@@ -554,7 +554,7 @@ async fn serve(
         .add_service(raft)
         .add_service(cluster)
         .add_service(WitnessServer::new(diagnostics))
-        .serve_with_incoming(minikafka_proto::channel::incoming(connections));
+        .serve_with_incoming(minikafka_rpc::channel::incoming(connections));
 
     // The server is dropped, because a graceful shutdown would wait until the peers close their streams.
     tokio::select! {

@@ -255,7 +255,7 @@ fn timers(config: &Resolved) -> Timers {
     let mut timers = Timers::default();
     if let Some(fetch_timeout) = configured(keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS) {
         // How long a follower goes without its leader before it starts an election.
-        timers.patience = Span { min: fetch_timeout, max: fetch_timeout * 2 };
+        timers.election_timeout = Span { min: fetch_timeout, max: fetch_timeout * 2 };
         // As in Kafka, 1.5 times the followers' fetch timeout (KAFKA-15489).
         timers.check_quorum = (fetch_timeout * 3 / 2).max(MIN_CHECK_QUORUM);
         timers.heartbeat = timers.heartbeat.min(fetch_timeout / 4);
@@ -265,7 +265,7 @@ fn timers(config: &Resolved) -> Timers {
     }
     if let Some(max_backoff) = configured(keys::CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS) {
         // The short backoff before an election, such as when the leader has closed its connection.
-        timers.hurry = Span { min: timers.hurry.min.min(max_backoff), max: max_backoff };
+        timers.backoff = Span { min: timers.backoff.min.min(max_backoff), max: max_backoff };
     }
     if let Some(request_timeout) = configured(keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS) {
         timers.transfer = request_timeout;

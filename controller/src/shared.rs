@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use minikafka_control::Duplicate;
-use minikafka_explain::{RefusalReason, RefusedNode, WaitingDuplicate};
 use minikafka_metadata::Image;
 use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, Term, WallMs,
@@ -25,6 +24,7 @@ use minikafka_quorum::{
     Claimant, ControllerEvent, Engine, Feed, Outcome, Pulse, QuorumEvent, Request, Stats,
 };
 use minikafka_raft::{Message, Status, VoterChange, VotersAt};
+use minikafka_report::{RefusalReason, RefusedNode, WaitingDuplicate};
 use minikafka_watch::StopLeases;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -219,7 +219,7 @@ impl Shared {
 
     /// Refuses a node of another founding, and records the attempt in `refusals`. `claimant` identifies the
     /// node and its role. The error gives both foundings and the remedy. A node without a founding, which is
-    /// new or runs an older release, passes.
+    /// new, passes.
     pub(crate) fn check_founding(
         &self,
         claimant: Claimant,

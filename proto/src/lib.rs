@@ -4,31 +4,16 @@
 //! [`replica`] between brokers, and [`witness`] for diagnostics between any two nodes.
 
 mod admin;
-pub mod channel;
-mod connections;
 mod convert_acl;
 mod convert_founding;
 mod convert_history;
 mod convert_replica;
 mod convert_time;
-mod diagnostics;
-mod dial;
-mod identity;
-mod response_timeout;
-mod safe_to_stop;
 pub mod window;
 
 pub use admin::AdminCommand;
-pub use connections::{DIAGNOSTICS_TIMEOUT, NodeConnections, Peer};
 pub use convert_founding::{decode_founding, encode_founding};
 pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};
-pub use diagnostics::{
-    address_faults, check_caller, describe_partition, diagnostics_response, node_response, read_broker_query,
-    read_query, read_trace, steps_response,
-};
-pub use dial::{DialError, Reached, Target};
-pub use identity::identify;
-pub use safe_to_stop::{announce_stop, decide_stop};
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
 #[allow(unused_qualifications, clippy::all)]

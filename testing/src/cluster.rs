@@ -451,8 +451,8 @@ fn start_node(
     controller.fault_table = faults;
     broker.request_faults = rules;
     if id == 1 {
-        controller.timers.hurry.min = FIRST_ELECTION_DELAY;
-        controller.timers.hurry.max = FIRST_ELECTION_DELAY;
+        controller.timers.backoff.min = FIRST_ELECTION_DELAY;
+        controller.timers.backoff.max = FIRST_ELECTION_DELAY;
     }
 
     let controller = Controller::start(&controller).map_err(|error| failed(error.to_string()))?;

@@ -15,7 +15,6 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, ControllerId, DirectoryId, ErrorCode};
 use minikafka_node::net::split_host_port;
@@ -26,7 +25,9 @@ use minikafka_proto::cluster::{
     ConfirmMetadataResponse, HeartbeatResponse, RegisterBrokerResponse, Status,
 };
 use minikafka_proto::window::window_for;
-use minikafka_proto::{PROTOCOL_LEVEL, Target, encode_founding};
+use minikafka_proto::{PROTOCOL_LEVEL, encode_founding};
+use minikafka_report::Node;
+use minikafka_rpc::Target;
 use minikafka_security::Resolver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -555,7 +556,7 @@ async fn connect(target: Target, mut voter: Voter, idle_timeout: Duration) -> Re
 
     // Use the id that the controller reports: a bootstrap address has no id, and an address may have passed
     // to a different controller.
-    if let Some(Node::Controller(id)) = reached.node {
+    if let Node::Controller(id) = reached.node {
         voter.id = id.parse().ok().map(ControllerId);
     }
     let client = ClusterClient::new(reached.connection).max_decoding_message_size(MESSAGE_LIMIT);

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
-use minikafka_model::error_text::is_not_executed;
 use minikafka_proto::cluster::admin_response::Answer;
 use minikafka_proto::cluster::{AdminRequest, AdminResponse, QuotaClient, Status, admin_request};
 use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
@@ -210,7 +209,7 @@ async fn forward(queued: Forward, controllers: &Controllers, diagnostics: &Diagn
 
         // The outcome is unknown unless the controller says that it did nothing.
         let status = response.as_ref().ok().and_then(|response| response.get_ref().status.as_ref());
-        let had_no_effect = status.is_some_and(|status| is_not_executed(&status.message));
+        let had_no_effect = status.is_some_and(|status| status.not_executed);
         may_have_executed.set(resent.get() || !had_no_effect);
         response
     };

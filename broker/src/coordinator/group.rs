@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use minikafka_coordinator::ShardConfig;
-use minikafka_explain::ClientRefusal;
 use minikafka_group::{Assignor, Body, Caller, GroupConfig, GroupEvent, Groups, Request, Response};
 use minikafka_metadata::Image;
 use minikafka_model::config::keys;
@@ -17,6 +16,7 @@ use minikafka_model::metric::broker as metric;
 use minikafka_model::{ErrorCode, TopicPartition};
 use minikafka_node::{Clock, Count, Scrape};
 use minikafka_replication::{Replica, TransactionRefusal};
+use minikafka_report::ClientRefusal;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 

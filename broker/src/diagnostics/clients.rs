@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use minikafka_explain::{
-    BrokerClients, ClientActivity, ClientError, ClientEvidence, ClientIdentity, FailedWrites, MissingTopic,
-    Rates, ThrottledClient, Throttling,
-};
 use minikafka_metadata::Image;
 use minikafka_metadata::quota::{Quota, QuotaType};
 use minikafka_model::{BrokerId, ErrorCode, Mono, TopicPartition};
 use minikafka_node::Clock;
+use minikafka_report::{
+    BrokerClients, ClientActivity, ClientError, ClientEvidence, ClientIdentity, FailedWrites, MissingTopic,
+    Rates, ThrottledClient, Throttling,
+};
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
 

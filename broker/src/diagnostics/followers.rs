@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use minikafka_explain::{StreamDiagnostics, StreamPace, StreamTimes};
+use minikafka_explain::StreamTimes;
 use minikafka_model::{BrokerId, Mono};
+use minikafka_report::{StreamDiagnostics, StreamPace};
 use parking_lot::Mutex;
 
 /// The latest stream of each follower's fetcher threads, with one entry per thread ever seen.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_explain::Recent;
 use minikafka_model::{BrokerId, Mono};
+use minikafka_report::Recent;
 use parking_lot::Mutex;
 
 const REMEMBERED_FOR: Duration = Duration::from_secs(24 * 3600);

@@ -22,24 +22,24 @@ mod write_failures;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{ReplicationSnapshot, some_names};
+pub(crate) use clients::{Activity, Clients};
+pub(crate) use disk_monitor::{DiskMonitor, SLOW_APPEND};
+use minikafka_explain::some_names;
 use minikafka_log_manager::{DiskBacklog, IoPurpose};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::{Clock, EventOrder, EventRing};
+use minikafka_report::ReplicationSnapshot;
+pub(crate) use refused_clients::{RefusedAt, RefusedClients};
+pub(crate) use stalls::{PendingWrite, WriteTerms};
+pub(crate) use strays::SurveyThread;
 use tokio::sync::Semaphore;
+pub(crate) use write_failures::FailedWrite;
 
 use crate::disk_slots::DiskSlots;
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 use crate::partition::{Logs, Partition};
 use crate::stuck_work::PoolLimits;
-
-pub(crate) use clients::{Activity, Clients};
-pub(crate) use disk_monitor::{DiskMonitor, SLOW_APPEND};
-pub(crate) use refused_clients::{RefusedAt, RefusedClients};
-pub(crate) use stalls::{PendingWrite, WriteTerms};
-pub(crate) use strays::SurveyThread;
-pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.
 const CONTROLLER_SILENCE_LIMIT: Duration = Duration::from_millis(1500);

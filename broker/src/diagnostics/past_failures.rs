@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_explain::{PastFailures, ReplicationSnapshot};
 use minikafka_metadata::Image;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, Mono, TopicPartition};
 use minikafka_replication::ReplicaStatus;
+use minikafka_report::{PastFailures, ReplicationSnapshot};
 use parking_lot::Mutex;
 
 const REMEMBERED_FOR: Duration = Duration::from_secs(15 * 60);

@@ -4,8 +4,8 @@
 
 use std::collections::VecDeque;
 
-use minikafka_explain::Reading;
 use minikafka_model::Mono;
+use minikafka_report::Reading;
 
 /// How many connections of a client are tracked. The oldest is dropped first.
 const MAX_CONNECTIONS: usize = 8;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use minikafka_explain::{ClientRefusal, RefusedClient};
 use minikafka_model::Mono;
 use minikafka_node::Clock;
+use minikafka_report::{ClientRefusal, RefusedClient};
 use parking_lot::Mutex;
 
 /// How many refusals are kept. The oldest is dropped first.

@@ -11,9 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use minikafka_explain::{Stall, StalledWrites};
 use minikafka_metadata::Image;
 use minikafka_model::{ErrorCode, Mono, TopicPartition};
+use minikafka_report::{Stall, StalledWrites};
 
 /// How many stalls of each kind are tracked or listed.
 const MAX_ITEMS: usize = 16;

@@ -5,16 +5,15 @@
 //! file. Scrapes and `explain` read its last result, and never wait for the disk.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
-use minikafka_explain::StrayDirectories;
 use minikafka_node::spawn_named;
+use minikafka_report::StrayDirectories;
 use parking_lot::Mutex;
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,11 +10,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use minikafka_explain::{Step, StepKind};
 use minikafka_model::{BrokerId, ErrorCode, Mono, Offset, Ticket, TopicPartition, TraceId};
 use minikafka_node::Clock;
 use minikafka_proto::replica::TracedBatch;
 use minikafka_replication::Produced;
+use minikafka_report::{Step, StepKind};
 use parking_lot::Mutex;
 
 use crate::error_code::HasErrorCode;

@@ -18,7 +18,6 @@ use minikafka_replication::{Effect, FetchResponse, Fetched, LeaderBounds, Next, 
 
 use super::messages::decode_partition;
 use super::state::Fetcher;
-use super::truncations;
 use crate::partition::Partition;
 
 /// A partition whose batches wait for an epoch checkpoint.
@@ -74,7 +73,7 @@ impl<'a> Appender<'a> {
 
         // The log must be truncated. That runs in the background, and fetching resumes afterwards.
         if matches!(fetched.answer, FetchResponse::Diverging(_)) {
-            truncations::start(context, hosted, move |replica, now, out| replica.fetched(now, fetched, out));
+            context.truncations.start(hosted, move |replica, now, out| replica.fetched(now, fetched, out));
             return Ok(Some(Next::Stop));
         }
 
@@ -149,7 +148,7 @@ impl<'a> Appender<'a> {
             let input = move |replica: &mut Replica, now, out: &mut _| {
                 replica.leader_bounds(now, generation, bounds, out)
             };
-            truncations::start(context, hosted, input);
+            context.truncations.start(hosted, input);
             return Some(Next::Stop);
         }
 

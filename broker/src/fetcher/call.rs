@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::{Ping, SendStream};
 use hyper::header::{self, HeaderMap};
-use minikafka_proto::channel::Http2;
 use minikafka_proto::replica::{FetchRequest, FetchResponse};
 use minikafka_proto::window::{MIN_WINDOW, window_for};
+use minikafka_rpc::channel::Http2;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 

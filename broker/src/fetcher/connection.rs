@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
-use minikafka_explain::Node;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
 use minikafka_node::{Blocked, Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, net};
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
-use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker, Target};
+use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::{LeaderBounds, SessionRequest};
+use minikafka_report::Node;
+use minikafka_rpc::Target;
 use prost::Message;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};

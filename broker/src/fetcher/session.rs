@@ -115,7 +115,7 @@ impl FetchSession {
         // Only a follower that is still behind goes back into the throttle queue. One that has caught up must
         // fetch again at once, because that fetch tells the leader to add it to the ISR.
         let is_behind = match (next, leader_end) {
-            (Next::Ask(fetch), Some(leader_end)) => fetch.position < leader_end,
+            (Next::Fetch(fetch), Some(leader_end)) => fetch.position < leader_end,
             _ => false,
         };
         if is_behind {

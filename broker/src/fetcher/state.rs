@@ -31,7 +31,7 @@ pub(crate) struct FetcherContext {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) faults: Arc<Faults>,
-    pub(crate) truncations: Truncations,
+    pub(crate) truncations: Arc<Truncations>,
 }
 
 /// One fetcher thread.

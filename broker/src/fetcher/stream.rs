@@ -120,7 +120,7 @@ impl LeaderStream {
     /// Passes the replica's next step to the session, and requests the leader's log bounds if it needs them.
     fn advance(&mut self, partition: TopicPartition, next: Next, leader_end: Option<Offset>) {
         self.session.advance(partition, next, leader_end);
-        if let Next::AskBounds { leader_epoch, generation, .. } = next {
+        if let Next::RequestBounds { leader_epoch, generation, .. } = next {
             self.connection.request_bounds(partition, leader_epoch, generation);
         }
     }

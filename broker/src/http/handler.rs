@@ -103,7 +103,7 @@ impl HttpHandler for BrokerHttp {
         serde_json::to_value(ConfigResponse { config: entries.collect() }).unwrap_or_default()
     }
 
-    fn ask(&self, inquiry: DiagnosticQuery, query: BTreeMap<String, String>) -> DiagnosticFuture {
+    fn query(&self, inquiry: DiagnosticQuery, query: BTreeMap<String, String>) -> DiagnosticFuture {
         Box::pin(self.explainer.clone().query(inquiry, query))
     }
 

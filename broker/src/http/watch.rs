@@ -2,10 +2,10 @@
 //! describes the broker itself. The request can add the partitions that the broker leads, the details of
 //! named partitions, and one write trace.
 
-use minikafka_explain::{NodeDiagnostics, PartitionQuery};
 use minikafka_model::{Mono, PartitionIndex, TopicPartition};
 use minikafka_node::net::host_port;
-use minikafka_proto::address_faults;
+use minikafka_report::{NodeDiagnostics, PartitionQuery};
+use minikafka_rpc::witness::address_faults;
 use minikafka_watch::{
     BrokerReport, Fetcher, Led, Log, Metadata, NodeCondition, WatchRequest, partition_key,
 };
@@ -50,7 +50,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
     let defaults = image.default_replication_config(&settings.config, Some(broker.id));
 
     BrokerReport {
-        id: Some(broker.id.0),
+        id: broker.id.0,
         address: listener.map(|it| host_port(&it.host, it.port)),
         protocols: listeners
             .clone()
@@ -65,17 +65,17 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
             .led
             .then(|| broker.partitions.all().iter().filter_map(|it| leader_state(it, now)).collect()),
         // `evaluate` runs its closure for the partitions that the request names.
-        facts: request.evaluate(|it| Some(diagnostics(it))),
+        partitions: request.evaluate(|it| Some(diagnostics(it))),
         logs: request.evaluate(|query| describe_log(&*hosted(query)?, now)),
         transactions: request.evaluate(|query| Some(broker.transaction_diagnostics(query))),
         fetchers: fetchers.collect(),
         steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
         failed_writes: broker.diagnostics.clients.failed_writes(None),
-        default_min_isr: Some(defaults.min_insync_replicas),
-        condition: Some(NodeCondition {
+        default_min_isr: defaults.min_insync_replicas,
+        condition: NodeCondition {
             diagnostics: diagnostics(&PartitionQuery::without_partition()),
             address_faults: address_faults(&broker.security),
-        }),
+        },
         ..BrokerReport::default()
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use minikafka_explain::ClientIdentity;
+use minikafka_report::ClientIdentity;
 use minikafka_wire::{ApiKey, RequestFrame};
 
 use super::fetch_size::LibrdkafkaLink;

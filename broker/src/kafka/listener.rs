@@ -9,9 +9,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use minikafka_explain::ClientRefusal;
 use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_node::{IdleTimeout, Shutdown, WarningLimiter};
+use minikafka_report::ClientRefusal;
 use minikafka_security::Stream;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};

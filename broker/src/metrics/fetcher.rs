@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use minikafka_explain::Fetching;
 use minikafka_model::Mono;
 use minikafka_node::Count;
+use minikafka_report::Fetching;
 use parking_lot::Mutex;
 
 use crate::faulty_link::Transmissions;

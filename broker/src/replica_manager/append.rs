@@ -22,13 +22,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::StepKind;
 use minikafka_model::batch::{Batch, BatchRefusal, Checked, Marker, ProducerStamp};
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, Ticket, TopicPartition, TraceId};
 use minikafka_replication::{
     Acks, ClientWrite, Effect, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, Replica,
     TransactionRefusal, VerificationGuard, WriteMarker, Written,
 };
+use minikafka_report::StepKind;
 use tokio::sync::oneshot;
 
 use super::replicas::ReplicaManager;

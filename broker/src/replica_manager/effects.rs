@@ -185,7 +185,7 @@ impl ReplicaManager {
             Effect::WakeFetch { ticket } => self.purgatory.wake_fetch(ticket),
             Effect::WakeStream { stream } => self.purgatory.wake_stream(stream, hosted.at),
             Effect::ProposeIsr(_) | Effect::WithdrawIsr => unreachable!("queued under the replica's lock"),
-            Effect::AskChanged => self.fetcher_updates.put(hosted.at),
+            Effect::FetchStateChanged => self.fetcher_updates.put(hosted.at),
             Effect::Emit(event) => {
                 self.diagnostics.metrics.count_replica_event(&event);
                 self.track_straggler(hosted.at, &event);

@@ -76,9 +76,10 @@ mod tests {
         let at = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
         let proposal = |epoch| IsrProposal::resignation(LeaderEpoch(0), PartitionEpoch(epoch));
         let queue = IsrQueue::default();
-        let mut earlier = vec![Effect::ProposeIsr(proposal(1)), Effect::AskChanged, Effect::WithdrawIsr];
+        let mut earlier =
+            vec![Effect::ProposeIsr(proposal(1)), Effect::FetchStateChanged, Effect::WithdrawIsr];
         queue.absorb(at, &mut earlier);
-        assert!(queue.is_empty() && matches!(earlier[..], [Effect::AskChanged]));
+        assert!(queue.is_empty() && matches!(earlier[..], [Effect::FetchStateChanged]));
         queue.absorb(at, &mut vec![Effect::WithdrawIsr, Effect::ProposeIsr(proposal(2))]);
         assert_eq!(queue.take(1)[&at].partition_epoch, PartitionEpoch(2));
     }

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, SecondCluster};
 use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, TransactionCoordinator};
+use crate::diagnostics::explain::Explainer;
 use crate::diagnostics::{Diagnostics, DiskMonitor};
 use crate::disk_watchdog::DiskWatchdog;
-use crate::diagnostics::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager, Truncations};
 use crate::hangs::io_timeout;
 use crate::http::{BrokerHttp, Gauges, StateReader};
@@ -102,7 +102,7 @@ impl Components {
             replicas: Arc::clone(&replicas),
             diagnostics: Arc::clone(&diagnostics),
             faults: Arc::clone(&faults),
-            truncations: Truncations::new(&diagnostics.disk.stuck_work),
+            truncations: Truncations::new(Arc::clone(&replicas), clock, &diagnostics.disk.stuck_work),
         });
         let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
 

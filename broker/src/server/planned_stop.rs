@@ -1,11 +1,11 @@
 //! Drives a [`PlannedStop`], the step that precedes a controlled shutdown.
 
 use futures::future::join_all;
-use minikafka_explain::Node;
 use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
-use minikafka_proto::announce_stop;
 use minikafka_replication::PlannedStop;
+use minikafka_report::Node;
+use minikafka_watch::announce_stop;
 
 use crate::diagnostics::explain::Explainer;
 

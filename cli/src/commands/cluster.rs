@@ -59,8 +59,8 @@ pub(crate) async fn versions(
 fn versions_table(versions: &ClusterVersions) -> String {
     let mut table = Table::new(["NODE", "RELEASE", "HIGHEST LEVEL"]);
     for node in &versions.nodes {
-        let (release, level) = match node.max_level {
-            Some(level) => (node.release.as_deref().unwrap_or("0.2.0 or older"), level.to_string()),
+        let (release, level) = match node.release.as_deref().zip(node.max_level) {
+            Some((release, level)) => (release, level.to_string()),
             None => ("no response", "-".to_owned()),
         };
         table.add_row([node.node.as_str(), release, level.as_str()]);
@@ -80,7 +80,7 @@ fn state(node: &ClusterNode) -> &'static str {
 
 /// Whether a broker is cordoned, or `None` if the cluster has not reported its cordons.
 fn is_cordoned(id: BrokerId, versions: Option<&ClusterVersions>) -> Option<bool> {
-    Some(versions?.cordoned.as_ref()?.contains(&id.0))
+    Some(versions?.cordoned.contains(&id.0))
 }
 
 fn table(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> String {

@@ -76,8 +76,7 @@ pub(super) fn send(target: &QueryTarget, route: &str, params: &[(&str, String)])
     let Some(node) = node else { return broker_reply };
     // The HTTP token is not sent, because the port was guessed and may belong to another program.
     let response = match query_node(&Http::at(node), route, params) {
-        // A broker declined the query, and the local node failed too. For example, a node of an older release
-        // rejects `explain --group` and `--cluster`, because it requires a topic. Return the broker's reply,
+        // A broker declined the query, and the local node failed too. Return the broker's reply,
         // with which the caller can still use the standard Kafka protocol.
         Err(_) if broker_reply.is_ok() => return broker_reply,
         response => response?,

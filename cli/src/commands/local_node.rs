@@ -62,7 +62,7 @@ pub(super) async fn find(bootstrap: Option<&str>, configured: Option<SocketAddr>
 /// A local node that has responded over HTTP.
 struct Node {
     http: SocketAddr,
-    /// The addresses of its cluster's brokers. Empty on an older node, and before it has metadata.
+    /// The addresses of its cluster's brokers. Empty before it has metadata.
     registered: Vec<Address>,
     /// The addresses that follow from its configuration.
     configured: Vec<Address>,

@@ -15,7 +15,7 @@ use minikafka_client::{BrokerError, Client, ClusterNode};
 use minikafka_command::{Brokers, Declined, Failure, Outcome, Permission};
 use minikafka_model::acl::Operation;
 use minikafka_model::{ErrorCode, PartitionIndex};
-use minikafka_watch::release::{ROUTE, ReleasedPartition};
+use minikafka_report::release::{ROUTE, ReleasedPartition};
 
 use crate::args::LeaderElect;
 
@@ -65,7 +65,7 @@ pub(super) async fn release_empty(
 }
 
 /// Releases the waiting partitions for `--type unclean`, and returns those that were released. Brokers that
-/// fail are skipped: they may be down, run an earlier release, or be Apache Kafka.
+/// fail are skipped: they may be down or be Apache Kafka.
 pub(super) async fn release_unclean(args: &LeaderElect, client: &Client, brokers: &Brokers) -> Elections {
     let responses = query_brokers(args, client, brokers, "unclean").await.unwrap_or_default();
     let released = responses.into_iter().flatten().flatten().filter(|partition| partition.refusal.is_none());
@@ -121,5 +121,5 @@ fn describe_failure(node: &ClusterNode, failure: &Failure) -> Failure {
         return denied.needing(&[Permission::cluster(Operation::Alter)]);
     }
     Failure::error(format!("broker {} has released nothing: {}", node.broker.id, failure.message()))
-        .hint("--type empty needs every broker to be reachable, and to run minikafka 0.6.0 or later")
+        .hint("--type empty needs every broker to be reachable")
 }

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use minikafka_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicView};
 use minikafka_cluster::Shape;
 use minikafka_command::errln;
-use minikafka_explain::{quorum_risk, setting_risk};
-use minikafka_model::config::{Scope, setting_warning};
+use minikafka_model::config::{Scope, quorum_risk, setting_risk, setting_warning};
 
 const MIN_ISR: &str = "min.insync.replicas";
 /// The maximum number of topics that are named after a change of the cluster-wide minimum ISR.

@@ -352,7 +352,7 @@ fn print_status(ui: &str, snapshot: &Snapshot, output: Output) -> Outcome {
 
 fn describe_hold(hold: &StragglerHold<'_>) -> String {
     let StragglerHold { topic, partition, broker, remaining_ms } = hold;
-    let left = minikafka_explain::Elapsed(*remaining_ms);
+    let left = minikafka_report::Elapsed(*remaining_ms);
     format!("straggler: broker {broker} is held out of the ISR of {topic}-{partition} for another {left}\n")
 }
 

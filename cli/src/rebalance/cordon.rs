@@ -69,6 +69,6 @@ impl Mover<'_> {
             return is_cordoned(self.admin, id).await.ok();
         }
         let cluster = self.admin.describe_cluster().await.ok()?;
-        Some(versions(&self.options.connection, &cluster).await?.cordoned?.contains(&id.0))
+        Some(versions(&self.options.connection, &cluster).await?.cordoned.contains(&id.0))
     }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use minikafka_cluster::Http;
 use minikafka_command::errln;
-use minikafka_explain::{ClientIdentity, ClientList};
+use minikafka_explain::ClientList;
+use minikafka_report::ClientIdentity;
 use minikafka_ui::OWN_CLIENTS;
 use tokio::time::{sleep, timeout};
 

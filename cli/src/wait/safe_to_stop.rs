@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use minikafka_cluster::{Http, HttpError};
-use minikafka_command::{Connection, Failure, Kind, Outcome, Output, connect, print_line, printable};
+use minikafka_command::{Connection, Failure, Kind, Outcome, Output, print_line, printable};
 use minikafka_watch::StopVerdict;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{CLIENT_SETTINGS, DEFAULT_TIMEOUT, check_healthy, connection, is_fatal};
+use super::{DEFAULT_TIMEOUT, connection, is_fatal};
 use crate::args::{Brokers, Health};
 use crate::http_address::http_token;
 
@@ -44,7 +44,10 @@ pub(super) async fn run(
         let takes_lease = always_takes_lease || attempt > 0;
         match at {
             Some(at) => query_local_node(at, &params, takes_lease).await,
-            None if takes_lease => Box::pin(lease_through_brokers(&flags, &params, attempt)).await,
+            None if takes_lease => {
+                let with_lease = [&params[..], &[("lease", true.to_string())]].concat();
+                Box::pin(query_brokers(&flags, &with_lease, attempt)).await
+            }
             None => Box::pin(query_brokers(&flags, &params, attempt)).await,
         }
     };
@@ -101,11 +104,7 @@ async fn query_local_node(at: &str, params: &[(&str, String)], takes_lease: bool
     let params: Vec<_> = params.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let http = Http::at(Health::address(Some(at))?).with_token(http_token().as_deref());
     let path = format!("/health/{ROUTE}?{}", params.join("&"));
-    let mut response = if takes_lease { http.post(&path, &()).await } else { http.get(&path).await };
-    if matches!(response, Err(HttpError::Status { status: 405, .. })) {
-        // Release 0.3.0 has no leases.
-        response = http.get(&path).await;
-    }
+    let response = if takes_lease { http.post(&path, &()).await } else { http.get(&path).await };
 
     response.or_else(|error| match &error {
         HttpError::Status { status: 503, body, .. } => {
@@ -118,28 +117,9 @@ async fn query_local_node(at: &str, params: &[(&str, String)], takes_lease: bool
             Err(Failure::error(&error)
                 .hint("set MINIKAFKA_HTTP_TOKEN, or query a broker with --command-config"))
         }
-        HttpError::Status { status: 404, .. } => {
-            Err(Failure::error(&error)
-                .hint("release 0.2.0 lacks this check; query an upgraded broker with -b"))
-        }
         HttpError::NoResponse { .. } => Err(Failure::of(Kind::CannotConnect, &error)),
         _ => Err(Failure::error(&error)),
     })
-}
-
-/// Queries the brokers with a lease, or without one if the broker does not support leases.
-async fn lease_through_brokers(
-    flags: &Connection,
-    params: &[(&str, String)],
-    attempt: usize,
-) -> Outcome<StopVerdict> {
-    let with_lease = [params, &[("lease", true.to_string())]].concat();
-    match query_brokers(flags, &with_lease, attempt).await {
-        Err(failure) if is_from_broker_without_leases(&failure) => {
-            query_brokers(flags, params, attempt).await
-        }
-        result => result,
-    }
 }
 
 /// Queries the bootstrap servers. Each attempt starts with a different server, because a broker that is cut
@@ -153,40 +133,5 @@ async fn query_brokers(
     let mut servers: Vec<_> = servers.split(',').collect();
     let first = attempt % servers.len();
     servers.rotate_left(first);
-    match flags.brokers()?.at(&servers.join(",")).query_async(ROUTE, params).await {
-        Err(failure) if is_from_old_broker(&failure) => query_upgraded_broker(flags, params).await,
-        result => result,
-    }
-}
-
-/// Release 0.3.0 has no leases. It refuses the query with this text, and without an error code.
-fn is_from_broker_without_leases(failure: &Failure) -> bool {
-    failure.message().starts_with("unknown parameter 'lease'")
-}
-
-/// Release 0.2.0 lacks the whole check. It refuses the query with this text, and without an error code.
-fn is_from_old_broker(failure: &Failure) -> bool {
-    failure.message().starts_with("unknown route")
-}
-
-/// Tries every broker in turn, after the bootstrap server has turned out to be too old for the check.
-async fn query_upgraded_broker(flags: &Connection, params: &[(&str, String)]) -> Outcome<StopVerdict> {
-    const TOO_OLD: &str = "no running broker is new enough to check whether a node is safe to stop";
-    let client = connect(flags, &CLIENT_SETTINGS).await?;
-    // Check the health first. The only upgraded broker may be restarting, and so be missing from the list
-    // below. Only in a healthy cluster does the lack of a verdict prove that all brokers are too old.
-    let health = check_healthy(&client, flags).await?;
-    for node in client.admin().describe_cluster().await?.nodes.values() {
-        match flags.brokers()?.at(&node.broker.address.to_string()).query_async(ROUTE, params).await {
-            Err(failure) if is_from_old_broker(&failure) || !is_fatal(&failure) => {}
-            result => return result,
-        }
-    }
-    Err(match health {
-        Ok(_) => Failure::error(format!("{TOO_OLD}, but all nodes respond and every replica is in sync")).hint(
-            "one node can stop if there are three or more voters, and each topic has more replicas than its \
-             min.insync.replicas; use `minikafka wait healthy` until one broker is upgraded",
-        ),
-        Err(problem) => Failure::of(Kind::Unhealthy, format!("{TOO_OLD}, and the cluster is not healthy: {problem}")),
-    })
+    flags.brokers()?.at(&servers.join(",")).query_async(ROUTE, params).await
 }

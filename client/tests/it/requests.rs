@@ -1,12 +1,10 @@
 //! Requests that are refused or lose their response, deleted topics, and the limits of the settings.
 
-use std::time::{Duration, Instant};
-
 use futures::{StreamExt, stream};
 use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, QuotaEntity, QuotaFilter, Record};
-use minikafka_testing::{ApiKey, ErrorCode, FaultKind, TestCluster, Then};
+use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
 
-use crate::harness::{TIMEOUT, create_topic, long_timers, short_timers, until_all_know};
+use crate::harness::{TIMEOUT, create_topic, long_timers, until_all_know};
 
 async fn producer(cluster: &TestCluster) -> Producer {
     let client = cluster

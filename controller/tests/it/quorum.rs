@@ -133,7 +133,7 @@ async fn nothing_changes_while_the_majority_is_missing() {
     let refused = quorum.client(leader).await.administer(topic("no", TIMEOUT_MS)).await.expect("answers");
     let status = refused.into_inner().status.expect("a status");
     assert_eq!(status.error_code, i32::from(ErrorCode::NotController.code()));
-    assert!(status.message.contains("nothing was done"), "{status:?}");
+    assert!(status.not_executed && status.message.ends_with("nothing was done"), "{status:?}");
     assert_eq!(quorum.running[&leader].status().committed, committed);
     let reasons = quorum.running[&leader].surface().not_ready_because();
     assert!(reasons[0].contains("majority"), "{reasons:?}");

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_metadata::Record;
 use minikafka_metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, QuotaType, QuotaValue, USER};
-use minikafka_metadata::{MINIKAFKA_VERSION, Record};
 use minikafka_model::ErrorCode;
 
 use crate::command::{AlterClientQuotas, QuotaAlteration};
 use crate::draft::Draft;
-use crate::node_levels::NodeLevels;
 use crate::response::{Refusal, Response};
 use crate::size_limits::MAX_STRING_BYTES;
 
-/// The lowest level of `minikafka.version` that guarantees that a node can read quota records.
-const QUOTAS_LEVEL: u16 = 1;
 /// Quotas arrive as floating-point numbers. A value whose fraction is at most this counts as an integer.
 const FRACTION_TOLERANCE: f64 = 1e-6;
 
@@ -23,12 +20,7 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
 
 impl Draft<'_> {
     /// Validates and applies each entry on its own, and returns the results in request order.
-    pub(crate) fn alter_client_quotas(
-        &mut self,
-        request: &AlterClientQuotas,
-        nodes: NodeLevels<'_>,
-    ) -> Response {
-        let readable = self.check_quotas_readable(nodes);
+    pub(crate) fn alter_client_quotas(&mut self, request: &AlterClientQuotas) -> Response {
         let entities: Vec<_> = request.entries.iter().map(parse_entity).collect();
         let mut counts = BTreeMap::new();
         for entity in entities.iter().flatten() {
@@ -41,11 +33,6 @@ impl Draft<'_> {
                 return invalid(format!("The request alters the quotas of {entity} more than once."));
             }
             let changes = parse_changes(entry)?;
-            let sets_a_quota = changes.values().any(Option::is_some);
-            if sets_a_quota {
-                readable.clone()?;
-            }
-
             for (kind, value) in changes {
                 if !request.validate_only && self.image.client_quotas().get(entity, kind) != value {
                     self.put(Record::ClientQuota { entity: entity.clone(), kind, value });
@@ -54,22 +41,6 @@ impl Draft<'_> {
             Ok(())
         };
         Response::AlteredClientQuotas(request.entries.iter().zip(&entities).map(alter).collect())
-    }
-
-    /// Checks that every node can read quota records.
-    ///
-    /// A node at level 0 runs either 0.2.0, which reads them, or the release before it, which exits at a
-    /// quota record. The handshake does not tell the two apart. But if the metadata already holds a quota,
-    /// the older release cannot be running.
-    fn check_quotas_readable(&self, nodes: NodeLevels<'_>) -> Result<(), Refusal> {
-        if self.image.level() >= QUOTAS_LEVEL || !self.image.client_quotas().is_empty() {
-            return Ok(());
-        }
-        nodes.require(&self.image, QUOTAS_LEVEL).map_err(|old| {
-            let text =
-                format!("The first quota needs nodes that support {MINIKAFKA_VERSION} {QUOTAS_LEVEL}. {old}");
-            Refusal::new(ErrorCode::UnsupportedVersion, text)
-        })
     }
 }
 

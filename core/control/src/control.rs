@@ -274,9 +274,7 @@ impl Draft<'_> {
             Command::CreateAcls(acls) => self.create_acls(acls),
             Command::DeleteAcls(filters) => self.delete_acls(filters),
             Command::AlterScramCredentials(changes) => self.alter_scram_credentials(changes),
-            Command::AlterClientQuotas(request) => {
-                self.alter_client_quotas(&request, NodeLevels { voters, sessions })
-            }
+            Command::AlterClientQuotas(request) => self.alter_client_quotas(&request),
             Command::OnBehalfOf { client, command } => {
                 self.within_quota(&client, mutations, |draft, mutations| {
                     draft.decide(voters, sessions, mutations, *command)

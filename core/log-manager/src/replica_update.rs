@@ -142,7 +142,7 @@ impl UpdateQueue {
 /// Shuts the replica down and fails the requests that wait on it. Returns its log if the log is writable.
 pub(crate) fn take_log(replica: &mut Replica, out: &mut Vec<Effect>) -> Option<Log> {
     let writable = replica.writable_log().is_some();
-    out.push(Effect::AskChanged);
+    out.push(Effect::FetchStateChanged);
 
     // Handles of the replica may outlive it, and then find this placeholder.
     let ended = std::mem::replace(replica, Replica::removed(replica.partition()));

@@ -24,6 +24,28 @@ pub const IDENTITY_LEVEL: u16 = 2;
 const WHOLE_ELR_LEVEL: u16 = 3;
 /// The highest level that this release supports. It supports all lower ones too.
 pub const MAX_LEVEL: u16 = WHOLE_ELR_LEVEL;
+/// The highest level of the previous release, the only one from which there is a rolling upgrade.
+const PREVIOUS_RELEASE_LEVEL: u16 = 3;
+
+/// Checks that a node which supports the levels up to `max_level` can work with this one. The finalized level
+/// says nothing about that: a cluster of the previous release may never have been finalized.
+///
+/// # Errors
+/// The node runs a release before the previous one.
+pub fn check_release(max_level: u16) -> Result<(), OlderRelease> {
+    if max_level < PREVIOUS_RELEASE_LEVEL { Err(OlderRelease { max_level }) } else { Ok(()) }
+}
+
+/// A node runs a release from which there is no rolling upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it supports {MINIKAFKA_VERSION} only up to {max_level}, so it runs a release before 0.7.0. Roll the cluster to \
+     0.7.0 first, or stop all nodes and start them with the new release"
+)]
+pub struct OlderRelease {
+    /// The highest level that the node supports.
+    pub max_level: u16,
+}
 
 impl Image {
     /// The finalized level of `minikafka.version`. It never falls.

@@ -41,7 +41,7 @@ pub use error::{ApplyError, Violation};
 pub use image::{Image, Position, TopicImage};
 pub use level::{
     DYNAMIC_VOTERS_LEVEL, IDENTITY_LEVEL, KRAFT_VERSION, MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld,
-    SHARE_UPDATES_LEVEL,
+    OlderRelease, SHARE_UPDATES_LEVEL, check_release,
 };
 pub use partition::{PartitionChange, PartitionState, Recovery, SKIPPED_EPOCHS};
 pub use plan::{LocalPlan, LocalReplica, local_plan};

@@ -1,19 +1,9 @@
 //! Recognizes errors that can be told apart only by their message.
 //!
 //! An error crosses the network as one of Kafka's codes and a message, and some codes have several causes.
-//! Kafka's responses have no field for the cause, and older minikafka nodes would not fill in a new field. So
-//! each phrase that a program relies on is defined here, beside the function that matches it.
+//! Kafka's responses have no field for the cause. So each phrase that a program relies on is defined here, beside the function that matches it.
 //!
-//! The phrases are part of the protocol. Do not reword them: Kafka or older releases rely on them.
-
-/// Ends the message of a controller's error if the command certainly had no effect. The error codes alone do
-/// not distinguish that from an unknown outcome.
-pub const NOT_EXECUTED: &str = "nothing was done";
-
-/// Whether a controller's error says that the command certainly had no effect.
-pub fn is_not_executed(message: &str) -> bool {
-    message.ends_with(NOT_EXECUTED)
-}
+//! The phrases are part of the protocol. Do not reword them: Kafka and the previous release rely on them.
 
 /// Part of the UpdateFeatures error about a node whose supported feature levels the active controller does
 /// not know.
@@ -94,9 +84,6 @@ mod tests {
 
     #[test]
     fn the_messages_of_released_nodes_are_recognized() {
-        assert!(is_not_executed("controller 1 has no metadata yet; nothing was done"));
-        assert!(!is_not_executed("the request timed out"));
-
         assert!(is_level_not_reported("Broker 2 is down or has not reported yet. Run the new release"));
         assert!(!is_level_not_reported("Broker 2 only supports levels up to 1. Run the new release"));
 

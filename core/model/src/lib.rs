@@ -27,7 +27,6 @@ mod time;
 mod trace;
 
 pub use error_code::ErrorCode;
-pub use error_text::NOT_EXECUTED;
 pub use founding::{Founding, FoundingMismatch};
 pub use ids::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,

@@ -34,8 +34,6 @@ pub enum Claimant {
     Leader(ControllerId),
     /// A broker that sends heartbeats, and so serves clients.
     RunningBroker(BrokerId),
-    /// A controller of release 0.3.0, which does not say whether it is active.
-    OlderRelease(ControllerId),
     /// Any other controller.
     Controller(ControllerId),
     /// A node with any other request, such as a registration.
@@ -45,7 +43,7 @@ pub enum Claimant {
 impl Claimant {
     fn node_id(self) -> i32 {
         match self {
-            Claimant::Leader(id) | Claimant::OlderRelease(id) | Claimant::Controller(id) => id.0,
+            Claimant::Leader(id) | Claimant::Controller(id) => id.0,
             Claimant::RunningBroker(id) => id.0,
             Claimant::Node(id) => id,
         }
@@ -55,7 +53,7 @@ impl Claimant {
 impl fmt::Display for Claimant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Claimant::Leader(id) | Claimant::OlderRelease(id) | Claimant::Controller(id) => {
+            Claimant::Leader(id) | Claimant::Controller(id) => {
                 write!(f, "controller {id}")
             }
             Claimant::RunningBroker(id) => write!(f, "broker {id}"),
@@ -74,7 +72,7 @@ pub struct Claim {
 impl Claim {
     /// Whether the other cluster can acknowledge writes.
     pub fn is_from_live_cluster(&self) -> bool {
-        matches!(self.claimant, Claimant::Leader(_) | Claimant::RunningBroker(_) | Claimant::OlderRelease(_))
+        matches!(self.claimant, Claimant::Leader(_) | Claimant::RunningBroker(_))
     }
 
     /// Whether this claim makes the brokers refuse clients, provided that this controller is the only voter.

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use minikafka_control::{Command, Control, ControlEvent, Decision, DecisionContext, Response};
 use minikafka_metadata::{Image, MetadataLoss, Position, encode_records};
-use minikafka_model::{ErrorCode, MetadataOffset, Mono, NOT_EXECUTED, Now, Term};
+use minikafka_model::{ErrorCode, MetadataOffset, Mono, Now, Term};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -42,17 +42,24 @@ pub struct CommandError {
     pub code: ErrorCode,
     /// The cause, and whether the command can still take effect.
     pub message: String,
+    /// Whether the command has had no effect, and will have none.
+    pub not_executed: bool,
 }
 
 impl CommandError {
     /// The error for a command that has had no effect, and will have none.
-    pub(crate) fn not_executed(code: ErrorCode, cause: &str) -> CommandError {
-        CommandError { code, message: format!("{cause}; {NOT_EXECUTED}") }
+    pub fn not_executed(code: ErrorCode, cause: &str) -> CommandError {
+        // Brokers of release 0.7.0 read this ending instead of the field.
+        CommandError { code, message: format!("{cause}; nothing was done"), not_executed: true }
     }
 
     /// The error for a command that was decided, and whose entry this leader or the next may still commit.
     fn unknown(code: ErrorCode, cause: &str) -> CommandError {
-        CommandError { code, message: format!("{cause}; the outcome is unknown, it may still be committed") }
+        CommandError {
+            code,
+            message: format!("{cause}; the outcome is unknown, it may still be committed"),
+            not_executed: false,
+        }
     }
 }
 

@@ -30,15 +30,15 @@ impl Span {
 pub struct Timers {
     /// The longest interval between the leader's messages to each follower.
     pub heartbeat: Duration,
-    /// Election timeout: a follower starts a pre-vote after a random time from this range without leader
+    /// A follower starts a pre-vote after a random time from this range without leader
     /// contact. Until the lower bound has passed, it rejects other candidates.
-    pub patience: Span,
+    pub election_timeout: Span,
     /// A failed election is retried after a random time from this range.
     pub retry: Span,
-    /// Backoff: the delay before a pre-vote at start-up, after a first split vote, when the leader closes
+    /// The delay before a pre-vote at start-up, after a first split vote, when the leader closes
     /// its connection, or when a leaderless voter connects to another voter. It can be short because a
     /// pre-vote changes no state.
-    pub hurry: Span,
+    pub backoff: Span,
     /// A leader that had no contact with a majority for this long steps down.
     pub check_quorum: Duration,
     /// How long a leadership transfer may take. The leader then gives it up, and accepts proposals again.
@@ -50,31 +50,21 @@ impl Timers {
     /// whose round trip takes a second: no leader would keep its role.
     pub const SHORT: Timers = Timers {
         heartbeat: Duration::from_millis(100),
-        patience: Span::millis(500, 1000),
+        election_timeout: Span::millis(500, 1000),
         retry: Span::millis(500, 1000),
-        hurry: Span::millis(50, 150),
+        backoff: Span::millis(50, 150),
         check_quorum: Duration::from_millis(1000),
         transfer: Duration::from_millis(1000),
     };
-
-    /// The election timeout, which is stored in `patience`.
-    pub(crate) fn election_timeout(&self) -> Span {
-        self.patience
-    }
-
-    /// The short delay before a pre-vote, which is stored in `hurry`.
-    pub(crate) fn backoff(&self) -> Span {
-        self.hurry
-    }
 }
 
 impl Default for Timers {
     fn default() -> Timers {
         Timers {
             heartbeat: Duration::from_millis(100),
-            patience: Span::millis(2000, 4000),
+            election_timeout: Span::millis(2000, 4000),
             retry: Span::millis(1000, 2000),
-            hurry: Span::millis(50, 150),
+            backoff: Span::millis(50, 150),
             check_quorum: Duration::from_millis(3000),
             transfer: Duration::from_millis(2000),
         }

@@ -109,7 +109,7 @@ impl Raft {
             Role::Follower(follower) => {
                 let since_contact = now.since(follower.last_contact);
                 // If the candidate is this node's own leader, it has stepped down.
-                follower.leader != from && since_contact < node.config.timers.election_timeout().min
+                follower.leader != from && since_contact < node.config.timers.election_timeout.min
             }
             Role::Unattached | Role::Candidate(_) => false,
         };

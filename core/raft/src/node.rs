@@ -99,7 +99,7 @@ impl Node {
 
     /// Schedules the next pre-vote after a short random backoff, unless it is due sooner.
     pub(crate) fn campaign_soon(&mut self, now: Mono) {
-        let soon = now.after(self.random.draw(self.config.timers.backoff()));
+        let soon = now.after(self.random.draw(self.config.timers.backoff));
         self.election_deadline = self.election_deadline.min(soon);
     }
 

@@ -90,7 +90,7 @@ impl Raft {
 
         let view = View::read(log)?;
         let mut random = Random::new(config.seed);
-        let election_deadline = now.after(random.draw(config.timers.backoff()));
+        let election_deadline = now.after(random.draw(config.timers.backoff));
         let reported_role = ReportedRole { role: RoleName::Follower, term: hard.term, leader: None };
         let node = Node {
             // The entries before the log start are in a snapshot, so they are committed.
@@ -189,7 +189,7 @@ impl Raft {
                     term: node.term(),
                     closed: true,
                 }));
-                node.reset_election_timer(now, node.config.timers.backoff());
+                node.reset_election_timer(now, node.config.timers.backoff);
                 self.role = Role::Unattached;
             }
 
@@ -382,7 +382,7 @@ impl Raft {
     /// Gives up the current role, and waits one election timeout for a leader.
     pub(crate) fn become_unattached(&mut self, now: Mono) {
         self.role = Role::Unattached;
-        let timeout = self.node.with_election_backoff(self.node.config.timers.election_timeout());
+        let timeout = self.node.with_election_backoff(self.node.config.timers.election_timeout);
         self.node.reset_election_timer(now, timeout);
     }
 
@@ -406,7 +406,7 @@ impl Raft {
             out.push(Effect::Event(RaftEvent::Following { leader, term }));
         }
 
-        self.node.reset_election_timer(now, self.node.config.timers.election_timeout());
+        self.node.reset_election_timer(now, self.node.config.timers.election_timeout);
         let Role::Follower(follower) = &mut self.role else { unreachable!("another node leads") };
         follower.last_contact = now;
         Some((follower, &mut self.node))

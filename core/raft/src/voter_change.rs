@@ -161,7 +161,7 @@ impl Leader {
         // The leader tracks no progress for itself, and is always in sync.
         let Some(progress) = self.progress.get(&id) else { return id == node.config.id };
 
-        let is_recent = |time: Mono| now.since(time) < node.config.timers.election_timeout().min;
+        let is_recent = |time: Mono| now.since(time) < node.config.timers.election_timeout.min;
         let is_responding = !progress.probing && progress.contact.is_some_and(is_recent);
         let has_caught_up = progress.received >= node.committed || progress.caught_up.is_some_and(is_recent);
         is_responding && has_caught_up && progress.directory == voters.directory(id)

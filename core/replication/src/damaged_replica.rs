@@ -98,7 +98,7 @@ impl Replica {
         let is_cleared = cleared.unwrap_or(false);
         if is_cleared {
             // The damage may have kept the replica from fetching.
-            out.push(Effect::AskChanged);
+            out.push(Effect::FetchStateChanged);
         }
         is_cleared
     }
@@ -122,7 +122,7 @@ impl Replica {
                 let _ = replica.log.assign_epoch(replica.leader_epoch, leader.epoch_start);
                 out.push(replica.write_epochs());
             }
-            out.push(Effect::AskChanged);
+            out.push(Effect::FetchStateChanged);
             Ok(())
         });
     }
@@ -182,7 +182,7 @@ impl ReplicaState {
                 leader.accepts_writes = false;
                 leader.fail_waiting_writes(ProduceDone::Offline, out);
             }
-            out.push(Effect::AskChanged);
+            out.push(Effect::FetchStateChanged);
         }
         if self.has_lost_tail() {
             // Parked consumers must get an error. An empty response would say that they have read everything.

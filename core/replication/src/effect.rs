@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Ticket};
-
 use minikafka_storage::{EpochCheckpoint, Reach, Removal, SyncUpto};
 
 use crate::event::ReplicaEvent;
@@ -54,7 +53,7 @@ pub enum Effect {
     /// The fetch state changed other than through a fetch response. Add the result of
     /// [`Replica::restart_fetch`](crate::Replica::restart_fetch) to the fetcher's session, or remove the
     /// partition from the session if the result is `None`.
-    AskChanged,
+    FetchStateChanged,
     /// Record and log this event.
     Emit(ReplicaEvent),
     /// A log operation failed. Depending on `reach` it can be retried, the replica needs repair, or every

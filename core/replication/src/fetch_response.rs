@@ -162,7 +162,7 @@ impl Follower {
 
         let Some(new_epoch) = received.batches.front().and_then(|batch| batch.header().leader_epoch) else {
             // No batch is left over, so the next fetch can start at the new log end.
-            return Ok(self.fetch_state(replica).map_or(Next::Stop, Next::Ask));
+            return Ok(self.fetch_state(replica).map_or(Next::Stop, Next::Fetch));
         };
 
         invariant!("I8", new_epoch <= replica.leader_epoch, "a batch of the future leader epoch {new_epoch}");
@@ -188,7 +188,7 @@ impl Follower {
 
         Ok(match self.append(replica, now, received, out)? {
             // Pipelined responses that arrived in the meantime were dropped, so fetch them again.
-            Next::Ask(_) => self.fetch_again(replica),
+            Next::Fetch(_) => self.fetch_again(replica),
             other => other,
         })
     }
@@ -241,7 +241,7 @@ impl Follower {
             ErrorCode::OffsetOutOfRange => {
                 self.phase = Phase::ListingOffsets;
                 replica.fetch_generation += 1;
-                Next::AskBounds { leader, leader_epoch, generation: replica.fetch_generation }
+                Next::RequestBounds { leader, leader_epoch, generation: replica.fetch_generation }
             }
             // This follower's leader epoch is stale, so retries are futile until newer metadata arrives.
             ErrorCode::FencedLeaderEpoch => {

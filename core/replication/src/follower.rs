@@ -73,23 +73,23 @@ pub struct LeaderBounds {
 /// What a fetcher does with a partition next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// Fetch: send the next request immediately.
-    Ask(FetchState),
+    /// Send the next request immediately.
+    Fetch(FetchState),
     /// Fetch no earlier than the given time.
-    AskAt(FetchState, Mono),
+    FetchAt(FetchState, Mono),
     /// Batches of a new leader epoch are held back until that epoch is checkpointed. Pause until
     /// [`Replica::epochs_written`](crate::Replica::epochs_written) returns the next step.
     Held,
     /// ListOffsets: request the leader's log bounds and pass them to
     /// [`Replica::leader_bounds`](crate::Replica::leader_bounds).
-    AskBounds {
+    RequestBounds {
         /// The leader to send the request to.
         leader: BrokerId,
         leader_epoch: LeaderEpoch,
         /// The generation to pass back with the response.
         generation: u64,
     },
-    /// Stop fetching until [`Effect::AskChanged`](crate::Effect::AskChanged).
+    /// Stop fetching until [`Effect::FetchStateChanged`](crate::Effect::FetchStateChanged).
     Stop,
     /// The response was stale or meant for another replica; nothing changes.
     Ignore,
@@ -186,12 +186,12 @@ impl Follower {
 
     /// Fetches at once, in a new generation.
     pub(crate) fn fetch_again(&mut self, replica: &mut ReplicaState) -> Next {
-        self.restart_fetch(replica).map_or(Next::Stop, Next::Ask)
+        self.restart_fetch(replica).map_or(Next::Stop, Next::Fetch)
     }
 
     /// Fetches after `delay`, in a new generation.
     pub(crate) fn fetch_after(&mut self, replica: &mut ReplicaState, now: Mono, delay: Duration) -> Next {
-        self.restart_fetch(replica).map_or(Next::Stop, |fetch| Next::AskAt(fetch, now.after(delay)))
+        self.restart_fetch(replica).map_or(Next::Stop, |fetch| Next::FetchAt(fetch, now.after(delay)))
     }
 
     /// Delays the next fetch by `replica.fetch.backoff.ms`.

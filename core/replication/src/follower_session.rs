@@ -249,15 +249,15 @@ impl FollowerSession {
         self.unsent.iter().filter_map(|partition| self.entries.get(partition))
     }
 
-    /// Applies the step that the replica returned. The runtime must perform [`Next::AskBounds`] itself.
+    /// Applies the step that the replica returned. The runtime must perform [`Next::RequestBounds`] itself.
     pub fn next(&mut self, partition: TopicPartition, next: Next) {
         let Some(entry) = self.entries.get_mut(&partition) else { return };
         self.unsent.insert(partition);
 
         match next {
-            Next::Ask(fetch) => *entry = Entry::New(fetch),
-            Next::AskAt(fetch, due_at) => *entry = Entry::NotBefore(fetch, due_at),
-            Next::Held | Next::AskBounds { .. } | Next::Stop => *entry = Entry::Idle,
+            Next::Fetch(fetch) => *entry = Entry::New(fetch),
+            Next::FetchAt(fetch, due_at) => *entry = Entry::NotBefore(fetch, due_at),
+            Next::Held | Next::RequestBounds { .. } | Next::Stop => *entry = Entry::Idle,
             Next::Ignore => {}
         }
     }

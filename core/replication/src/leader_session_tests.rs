@@ -406,7 +406,7 @@ impl Link {
     fn receive(&mut self) -> bool {
         let Some(record) = self.responses.pop_front() else { return false };
         if let Some(SentRecord { at, end }) = record {
-            self.follower.next(at, crate::Next::Ask(fetch(end)));
+            self.follower.next(at, crate::Next::Fetch(fetch(end)));
         }
         self.follower.handle_response();
         self.in_flight -= 1;
@@ -422,11 +422,11 @@ fn a_part_of_a_response_causes_no_request() {
     assert!(follower.next_request(Mono(0)).is_some());
 
     follower.handle_response_part();
-    follower.next(partition(0), crate::Next::Ask(fetch(1)));
+    follower.next(partition(0), crate::Next::Fetch(fetch(1)));
     assert_eq!(follower.next_request(Mono(0)), None);
 
     follower.handle_response();
-    follower.next(partition(1), crate::Next::Ask(fetch(1)));
+    follower.next(partition(1), crate::Next::Fetch(fetch(1)));
     assert_eq!(follower.next_request(Mono(0)).expect("a request").partitions.len(), 2);
 }
 

@@ -97,7 +97,7 @@ impl Replica {
             return;
         }
 
-        let retry = if self.is_leader() { replica.write_epochs() } else { Effect::AskChanged };
+        let retry = if self.is_leader() { replica.write_epochs() } else { Effect::FetchStateChanged };
         out.push(retry);
     }
 }
@@ -136,7 +136,7 @@ impl Role {
             self.step_down(replica, ProduceDone::LeadershipLost, out);
             self.make_follower(replica, now, metadata, out)?;
         }
-        out.push(Effect::AskChanged);
+        out.push(Effect::FetchStateChanged);
 
         // Records of the previous epoch may still wait for the sync that `flush.messages` requires.
         match replica.awaiting_sync.take() {

@@ -57,7 +57,7 @@ impl Replica {
             // Batches that were fetched for the present log end will not fit after the append.
             follower.drop_held(replica);
             replica.fetch_generation += 1;
-            out.push(Effect::AskChanged);
+            out.push(Effect::FetchStateChanged);
 
             // The batches stand in for those that the leader cannot read, so the log remains a copy of its.
             if let Some(leader) = follower.leader {

@@ -37,7 +37,7 @@ impl Replica {
         self.state().is_some_and(|state| state.high_watermark < state.restored_end)
     }
 
-    /// Applies the leader's log bounds, which [`Next::AskBounds`] requested after OFFSET_OUT_OF_RANGE.
+    /// Applies the leader's log bounds, which [`Next::RequestBounds`] requested after OFFSET_OUT_OF_RANGE.
     /// `generation` is the fetch generation of that request. Returns the fetcher's next step.
     pub fn leader_bounds(
         &mut self,

@@ -4,33 +4,31 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::BrokerId;
+use minikafka_report::{AddressFault, AddressFaultKind, Node};
 
 use crate::explanation::{Cause, Problem};
-use crate::report::{AddressFault, AddressFaultKind, Node};
 use crate::view::{ClusterView, some_names};
 
 /// The reports of two nodes may have been taken this far apart, so closer times cannot be compared.
 const QUERY_SKEW_MS: u64 = 500;
 
-impl AddressFault {
-    pub(crate) fn cause(&self) -> Cause {
-        match self.kind {
-            AddressFaultKind::Unresolved | AddressFaultKind::Outdated => Cause::DnsFailure,
-            AddressFaultKind::WrongPeer if self.is_second_cluster => Cause::SecondCluster,
-            AddressFaultKind::WrongPeer => Cause::WrongPeer,
-            AddressFaultKind::Unreachable => Cause::LinkCut,
-        }
+pub(crate) fn address_cause(fault: &AddressFault) -> Cause {
+    match fault.kind {
+        AddressFaultKind::Unresolved | AddressFaultKind::Outdated => Cause::DnsFailure,
+        AddressFaultKind::WrongPeer if fault.is_second_cluster => Cause::SecondCluster,
+        AddressFaultKind::WrongPeer => Cause::WrongPeer,
+        AddressFaultKind::Unreachable => Cause::LinkCut,
     }
+}
 
-    /// The advice to append to the fault's text. It is empty if that text already says what to correct.
-    fn remedy(&self) -> &'static str {
-        match self.cause() {
-            Cause::DnsFailure => " Check the name and the name servers.",
-            Cause::SecondCluster => "",
-            Cause::LinkCut if self.has_failed_handshake => "",
-            Cause::LinkCut => " That broker is running, so check the network and advertised.listeners.",
-            _ => " Check DNS, advertised.listeners, controller.quorum.voters and node.id.",
-        }
+/// The advice to append to the fault's text. It is empty if that text already says what to correct.
+fn remedy(fault: &AddressFault) -> &'static str {
+    match address_cause(fault) {
+        Cause::DnsFailure => " Check the name and the name servers.",
+        Cause::SecondCluster => "",
+        Cause::LinkCut if fault.has_failed_handshake => "",
+        Cause::LinkCut => " That broker is running, so check the network and advertised.listeners.",
+        _ => " Check DNS, advertised.listeners, controller.quorum.voters and node.id.",
     }
 }
 
@@ -40,8 +38,9 @@ impl ClusterView<'_> {
         let mut by_peer: BTreeMap<_, (&AddressFault, Vec<&Node>)> = BTreeMap::new();
         for report in self.reports {
             for fault in report.address_faults.iter().filter(|fault| self.is_root_cause(fault)) {
-                let (_, callers) = by_peer.entry((fault.cause(), &fault.peer)).or_insert((fault, Vec::new()));
-                if report.said.is_ok() {
+                let (_, callers) =
+                    by_peer.entry((address_cause(fault), &fault.peer)).or_insert((fault, Vec::new()));
+                if report.response.is_ok() {
                     callers.push(&report.node);
                 }
                 callers.dedup();
@@ -51,8 +50,8 @@ impl ClusterView<'_> {
             let from =
                 if callers.is_empty() { String::new() } else { format!(" from {}", some_names(&callers)) };
             let text =
-                format!("There is no connection{from} to {}: {}.{}", fault.peer, fault.text, fault.remedy());
-            Problem { cause: fault.cause(), node: Some(fault.peer.clone()), text }
+                format!("There is no connection{from} to {}: {}.{}", fault.peer, fault.text, remedy(fault));
+            Problem { cause: address_cause(fault), node: Some(fault.peer.clone()), text }
         };
         by_peer.into_values().map(problem).collect()
     }
@@ -77,7 +76,7 @@ impl ClusterView<'_> {
     /// Docker and Kubernetes remove the DNS name of a node that has stopped, which is not a DNS failure.
     pub(crate) fn is_root_cause(&self, fault: &AddressFault) -> bool {
         let report = self.reports.iter().find(|it| it.node.to_string() == fault.peer);
-        let has_responded = report.is_some_and(|it| it.said.is_ok());
+        let has_responded = report.is_some_and(|it| it.response.is_ok());
         let peer_broker = report.and_then(|it| it.node.broker_id());
         let misses_heartbeats = peer_broker.is_some_and(|id| self.missed_heartbeats(id).is_some());
 

@@ -2,9 +2,9 @@
 //!
 //! The order of the entries is the sort order of `Code`, worst first.
 
-use crate::evidence::Product;
 use crate::explanation::Cause;
 use crate::stage::Stage;
+use crate::subject::Product;
 
 /// The fixed texts of one code: what is wrong, what follows from it, and what to do.
 #[derive(Debug, Clone, Copy)]

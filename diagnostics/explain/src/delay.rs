@@ -18,12 +18,10 @@
 //! the predictions with the outcomes of writes.
 
 use minikafka_model::BrokerId;
+use minikafka_report::{Acks, DEFAULT_TIMEOUT_MS, Elapsed, NodeReport, PartitionQuery, ReplicaDiagnostics};
 
 use crate::explanation::{Cause, Forecast, Outcome, Problem, Verdict};
 use crate::lagging::{LaggingReplica, is_awaited};
-use crate::query::{Acks, DEFAULT_TIMEOUT_MS, PartitionQuery};
-use crate::report::{NodeReport, ReplicaDiagnostics};
-use crate::time::Elapsed;
 use crate::view::{ClusterView, names};
 
 /// A write timeout up to this long is too short to outlast even the routine fencing of a failed broker.

@@ -3,12 +3,13 @@
 
 use minikafka_model::acl::quoted;
 use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_report::{
+    Acks, Elapsed, Limits, NodeReport, PartitionDiagnostics, PartitionQuery, ReplicaDiagnostics, Role,
+};
 
+use crate::addresses::address_cause;
 use crate::clients;
 use crate::explanation::{Cause, Explanation, Outcome, Source, Verdict};
-use crate::query::{Acks, PartitionQuery};
-use crate::report::{Limits, NodeReport, PartitionDiagnostics, ReplicaDiagnostics, Role};
-use crate::time::Elapsed;
 use crate::view::{ClusterView, names};
 
 /// Topics that only Kafka itself writes to.
@@ -73,7 +74,7 @@ impl ClusterView<'_> {
             details: self.details(),
             clients,
             commands: self.commands(),
-            facts: self.reports.iter().map(Source::of).collect(),
+            sources: self.reports.iter().map(Source::of).collect(),
         }
     }
 
@@ -262,7 +263,7 @@ impl ClusterView<'_> {
             if self.is_only_unreachable(leader) {
                 return Some(self.unreachable_leader_verdict(&text));
             }
-            return Some(Verdict::unanswered(fault.cause(), Outcome::Unsent, text));
+            return Some(Verdict::unanswered(address_cause(fault), Outcome::Unsent, text));
         }
 
         let partition = self.partition?;

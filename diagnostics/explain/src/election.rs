@@ -6,8 +6,8 @@
 //! controller's `change_partition`.
 
 use minikafka_model::BrokerId;
+use minikafka_report::PartitionDiagnostics;
 
-use crate::report::PartitionDiagnostics;
 use crate::view::ClusterView;
 
 /// A partition that needs a leader. The caller has already removed the lost brokers from `isr`.

@@ -11,36 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::BrokerId;
 use minikafka_model::group_progress::{GroupProgress, GroupReports};
+use minikafka_report::{
+    ClientEvidence, DiskEvidence, FailedWrites, LogEvidence, LogPosition, PastFailures, Reading,
+    RefusedClient,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::client_problems::FailedWrites;
-use crate::disk_evidence::DiskEvidence;
-use crate::explanation::{Cause, Diagnosis, Explanation, Problem};
-use crate::incident::{ExaminedPartition, Survey, are_independent};
-use crate::log_evidence::{CleanupSettings, LogEvidence};
-use crate::past_failures::PastFailures;
-use crate::stability::Stability;
-
-/// What the user has asked about.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Subject {
-    #[default]
-    Cluster,
-    /// A topic, with the groups that read it.
-    Topic(String),
-    /// A group, with the topics that it reads.
-    Group(String),
-}
-
-/// The kind of cluster, which decides the settings that the advice may name.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Product {
-    #[default]
-    Minikafka,
-    /// Apache Kafka, or whatever else speaks its protocol.
-    Kafka,
-    Redpanda,
-}
+use crate::examined::ExaminedPartition;
+use crate::explanation::{Diagnosis, Explanation, Problem};
+use crate::partition_evidence::{Partition, TopicEvidence};
+use crate::subject::{EvidenceKind, Product, Subject};
+use crate::survey::Survey;
 
 /// Everything that was seen of a subject.
 #[derive(Debug, Clone, Default)]
@@ -122,40 +103,6 @@ impl SubjectVerdict {
     }
 }
 
-/// An offset in a partition.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LogPosition {
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-}
-
-#[derive(Debug, Clone, Default)]
-pub struct TopicEvidence {
-    pub cleanup: Option<CleanupSettings>,
-    pub partition_count: usize,
-    /// The partitions by index. Some are left out if the question is about only one.
-    pub partitions: BTreeMap<i32, PartitionEvidence>,
-}
-
-#[derive(Debug, Clone, Default)]
-pub struct PartitionEvidence {
-    pub leader: Option<BrokerId>,
-    pub replicas: Vec<BrokerId>,
-    pub isr: Vec<BrokerId>,
-    pub elr: Vec<BrokerId>,
-    /// The replicas that a reassignment adds.
-    pub adding: Vec<BrokerId>,
-    /// `None` if the leader has not reported it.
-    pub log: Option<LogEvidence>,
-    /// Whether a new leader refuses to give its high watermark, and cannot raise it because the ISR is too
-    /// small.
-    pub is_end_unavailable: bool,
-    /// The coordinators' view of the transaction that holds back the last stable offset. It is looked up only
-    /// for the few partitions that have waited longest.
-    pub stability: Option<Stability>,
-}
-
 /// Where a broker tells clients to connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdvertisedAddress {
@@ -185,139 +132,16 @@ pub enum AddressFailure {
     Partial(std::net::IpAddr),
 }
 
-/// Connections or requests of one client that a broker has refused for one reason.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RefusedClient {
-    pub kind: ClientRefusal,
-    /// The client's IP address.
-    pub host: String,
-    /// The broker's reason, as in its log.
-    pub reason: String,
-    /// The topic that the refusal concerns, if any.
-    pub topic: Option<String>,
-    /// The group that the refusal concerns, if any.
-    pub group: Option<String>,
-    pub count: u64,
-    pub ms_ago: u64,
-}
-
-/// The reason for which a broker has refused a client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ClientRefusal {
-    /// TLS or SASL has failed, or the client has not used it.
-    Handshake,
-    Acl,
-    /// `max.connections`, or its limit for one address.
-    ConnectionLimit,
-    /// A join that is invalid for any group.
-    Join,
-    /// A request that is too large, malformed or of an unsupported version. Also any unknown kind.
-    #[serde(other)]
-    Request,
-}
-
-/// What one broker has seen a client do. Processes with the same id on one host count as one.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ClientEvidence {
-    pub client_id: String,
-    pub host: String,
-    pub groups: BTreeSet<String>,
-    pub produces_to: BTreeSet<String>,
-    pub transactional_ids: BTreeSet<String>,
-    /// How often the client was told that its producer epoch is outdated.
-    pub fencings: u64,
-    /// The time since the last of those fencings.
-    pub fenced_ms_ago: Option<u64>,
-    pub readings: Vec<Reading>,
-    pub missing_topics: Vec<MissingTopic>,
-}
-
-/// A topic that does not exist, and whose metadata a client has requested.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MissingTopic {
-    pub topic: String,
-    pub count: u64,
-    pub ms_ago: u64,
-}
-
-/// The range of offsets at which one connection has fetched from a partition. A consumer fetches ahead, so it
-/// may not have processed all of them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reading {
-    pub topic: String,
-    pub partition: i32,
-    pub first_offset: i64,
-    pub started_ms_ago: u64,
-    pub latest_offset: i64,
-}
-
-/// A kind of evidence. Each rule declares the kinds that it needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum EvidenceKind {
-    /// Each node's report of itself and its peers.
-    Nodes,
-    /// Leaders, ISRs and advertised addresses.
-    Metadata,
-    /// Connections to the advertised addresses, from where the command runs.
-    Addresses,
-    /// The connections, requests and writes that brokers have refused.
-    Refusals,
-    /// The leaders' offsets, segments and followers, and their history.
-    Logs,
-    Transactions,
-    Groups,
-    /// Reassignments.
-    Moves,
-    /// The ISR changes that happened before the query.
-    IsrHistory,
-    /// The rebalances, refusals and expiries that happened before the query.
-    GroupHistory,
-    /// The segments of the logs, and how far they are compacted.
-    Segments,
-    /// A kind that a later release has added.
-    #[serde(other)]
-    Other,
-}
-
 /// Evidence that is missing or incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     pub evidence: EvidenceKind,
     pub reason: String,
     /// Whether the Kafka protocol never shows this evidence. Such a gap says nothing about the cluster.
-    #[serde(default)]
     pub is_inherent: bool,
 }
 
-/// One partition, with its name.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Partition<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) index: i32,
-    pub(crate) state: &'a PartitionEvidence,
-}
-
-impl std::fmt::Display for Partition<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}-{}", self.topic, self.index)
-    }
-}
-
 impl Evidence {
-    /// Copies to `problems` the faults that show only in the examination of a partition, such as a cut link
-    /// between a follower and its leader.
-    pub fn add_problems_of_partitions(&mut self) {
-        let problems = self.examined.iter().flat_map(|partition| &partition.problems);
-        for problem in problems.filter(|problem| problem.cause != Cause::FollowerSilent) {
-            if self.problems.iter().all(|known| are_independent(known, problem)) {
-                self.problems.push(problem.clone());
-            }
-        }
-    }
-
     pub fn add_gap(&mut self, evidence: EvidenceKind, reason: String) {
         self.push_gap(Gap { evidence, reason, is_inherent: false });
     }

@@ -1,9 +1,8 @@
 //! The result of a diagnosis: the cause, the predicted outcome of a write, and the text for the user.
 
 use minikafka_model::ErrorCode;
+use minikafka_report::{Node, NodeReport};
 use serde::Serialize;
-
-use crate::report::{Node, NodeReport};
 
 /// The cause of a write's outcome, or of the state of a group or the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -136,8 +135,8 @@ impl Source {
     pub fn of(report: &NodeReport) -> Source {
         Source {
             node: report.node.to_string(),
-            age_ms: report.said.is_ok().then_some(report.age_ms),
-            silent_because: report.said.as_ref().err().cloned(),
+            age_ms: report.response.is_ok().then_some(report.age_ms),
+            silent_because: report.response.as_ref().err().cloned(),
         }
     }
 }
@@ -171,7 +170,8 @@ pub struct Diagnosis {
     /// Supporting details, one sentence each.
     pub details: Vec<String>,
     /// The nodes that were queried.
-    pub facts: Vec<Source>,
+    #[serde(rename = "facts")]
+    pub sources: Vec<Source>,
 }
 
 /// What would happen to a write now, and why.
@@ -194,13 +194,14 @@ pub struct Explanation {
     /// Commands that show the underlying state.
     pub commands: Vec<String>,
     /// The nodes that were queried.
-    pub facts: Vec<Source>,
+    #[serde(rename = "facts")]
+    pub sources: Vec<Source>,
 }
 
 impl Diagnosis {
     /// Creates a `NotChecked` diagnosis. `text` says why nothing could be diagnosed.
     pub fn not_checked(text: String) -> Diagnosis {
-        Diagnosis { cause: Cause::NotChecked, text, details: Vec::new(), facts: Vec::new() }
+        Diagnosis { cause: Cause::NotChecked, text, details: Vec::new(), sources: Vec::new() }
     }
 }
 

@@ -2,14 +2,14 @@
 //! conclusions of their own. The fixed texts of each finding code come from the *catalog* (`catalog.rs`).
 
 use minikafka_model::BrokerId;
+use minikafka_report::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Code;
-use crate::evidence::{EvidenceKind, Partition, Product};
 use crate::explanation::Cause;
-use crate::incident::Incident;
-use crate::report::Node;
+use crate::partition_evidence::Partition;
 use crate::stage::Stage;
+use crate::subject::{EvidenceKind, Product};
 use crate::text::Text;
 
 /// How serious a finding is. Problems sort before notes.
@@ -44,15 +44,12 @@ pub struct Finding {
     pub partition: Option<i32>,
     /// How many partitions are concerned, or 0 if that is not counted.
     pub partitions: usize,
-    /// Whether this is a note that a healthy cluster has too, and that is shown only on request. Nodes up to
-    /// 0.5.0 do not send the field, so [`Findings::arrange`] fills it in.
-    #[serde(default)]
+    /// Whether this is a note that a healthy cluster has too, and that is shown only on request. Unless a rule
+    /// has decided that, [`Findings::arrange`] does.
     pub routine: Option<bool>,
     /// The code of the finding that causes this one.
-    #[serde(default)]
     pub caused_by: Option<String>,
-    /// The index in [`Findings::incidents`] of the incident that it belongs to. Nodes up to 0.6.0 send none.
-    #[serde(default)]
+    /// The index in [`Findings::incidents`] of the incident that it belongs to.
     pub incident: Option<usize>,
     /// The Chinese texts.
     pub zh: Translation,
@@ -63,11 +60,25 @@ pub struct Finding {
 pub struct Translation {
     pub summary: String,
     /// Where the English text is a node's own report, this only names what the report is about.
-    #[serde(default)]
     pub seen: String,
-    #[serde(default)]
     pub effect: String,
     pub fix: String,
+}
+
+/// The faults that hit one partition together, and their consequences.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Incident {
+    /// What is broken, with all of its nodes.
+    pub cause: String,
+    /// What now happens to writes, then to groups, transactions and reassignments.
+    pub effects: Vec<String>,
+    /// The settings without which the cluster would have tolerated the fault.
+    pub settings: Vec<String>,
+    pub fix: String,
+    pub command: Option<String>,
+    /// Whether writes or offset commits fail.
+    pub stops_writes: bool,
 }
 
 /// Steps that could not be examined, or not completely.
@@ -78,7 +89,6 @@ pub struct NotChecked {
     pub steps: Vec<Stage>,
     pub reason: String,
     /// Whether the Kafka protocol never shows this evidence. Such a gap says nothing about the cluster.
-    #[serde(default)]
     pub inherent: bool,
 }
 
@@ -109,7 +119,6 @@ pub struct Findings {
     /// The worst comes first, and the notes last.
     pub findings: Vec<Finding>,
     /// The faults of nodes and links with all that follows from them, the worst first.
-    #[serde(default)]
     pub incidents: Vec<Incident>,
     /// How many findings were cut off the end of a long list.
     pub omitted_findings: usize,
@@ -118,12 +127,9 @@ pub struct Findings {
     pub not_checked: Vec<NotChecked>,
     /// The code of the finding that answers the question, which is the first in `reading_order`. `None` if
     /// the verdict itself is the answer.
-    #[serde(default)]
     pub opening: Option<String>,
     /// The indexes of the findings that a short answer shows, each cause before its effects.
-    #[serde(default)]
     pub reading_order: Vec<usize>,
-    #[serde(default)]
     pub remarks: Vec<Remark>,
 }
 

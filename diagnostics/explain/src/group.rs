@@ -7,19 +7,15 @@
 //! Member ids, client ids and reasons for leaving come from clients, so their control characters are escaped.
 //! Functions that end in `_zh` produce the Chinese text.
 
+use minikafka_model::WallMs;
 use minikafka_model::group::{
-    CoordinatorState, CoordinatorStatus, GroupState, GroupStatus, MemberStatus, OFFSETS_TOPIC, Rebalance,
-    RebalanceCause, WaitKind,
+    CoordinatorState, GroupState, GroupStatus, MemberStatus, OFFSETS_TOPIC, Rebalance, RebalanceCause,
+    WaitKind,
 };
-use minikafka_model::{BrokerId, WallMs};
-use serde::{Deserialize, Serialize};
+use minikafka_report::{CoordinatorDiagnostics, Elapsed, NodeReport, PartitionQuery};
 
-use crate::client_problems::ThrottledClient;
 use crate::explanation::{Cause, Diagnosis, Outcome, Source};
-use crate::query::PartitionQuery;
-use crate::report::NodeReport;
 use crate::text::{Text, some_names_zh};
-use crate::time::Elapsed;
 use crate::view::{ClusterView, some_names};
 
 /// The number of members that the details describe.
@@ -61,21 +57,6 @@ const WAITS: [(WaitKind, Cause, &str, &str); 7] = [
         "通过心跳领取新的分配",
     ),
 ];
-
-/// What one broker knows about a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CoordinatorDiagnostics {
-    pub broker: BrokerId,
-    /// The time of the report on that broker's clock.
-    pub now: WallMs,
-    /// `offsets.commit.timeout.ms`.
-    pub write_timeout_ms: u64,
-    /// The state of the coordinator and the group.
-    pub status: CoordinatorStatus,
-    /// The consumers of any group that a quota throttles on this broker.
-    #[serde(default)]
-    pub throttled_consumers: Vec<ThrottledClient>,
-}
 
 /// Returns a query for the coordinator's write to the group's partition of the offsets topic. Send it to the
 /// nodes, and pass their reports to [`diagnose_group`].
@@ -147,7 +128,7 @@ pub(crate) fn group_diagnosis(
         cause,
         text: format!("Group {} {text}", id.escape_debug()),
         details: coordinator.into_iter().flat_map(details).chain(view.details()).collect(),
-        facts: view.reports.iter().map(Source::of).collect(),
+        sources: view.reports.iter().map(Source::of).collect(),
     }
 }
 

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use minikafka_report::{NodeDiagnostics, NodeReport};
+
 use crate::explanation::{Cause, Diagnosis};
 use crate::problems::diagnose_cluster;
-use crate::report::{NodeDiagnostics, NodeReport};
 use crate::view::names;
 
 /// The first reason for which a cluster is not healthy.
@@ -74,7 +75,7 @@ impl<'a> ClusterHealth<'a> {
         reports: &[NodeReport],
         mut partitions: Vec<PartitionHealth<'a>>,
     ) -> Self {
-        let nodes = || reports.iter().filter_map(|report| report.said.as_ref().ok());
+        let nodes = || reports.iter().filter_map(|report| report.response.as_ref().ok());
 
         // The metadata may still list an ISR member that its own broker or its leader knows to be failing.
         let brokers = nodes().filter_map(|node| node.broker.as_ref());
@@ -171,9 +172,7 @@ fn root_causes(reports: &[NodeReport], partitions: &[PartitionHealth<'_>]) -> Di
 fn unready(node: &NodeDiagnostics) -> Option<(i32, &'static str)> {
     match (&node.broker, &node.controller) {
         (Some(broker), _) if let Some(reason) = broker.unready_reason() => Some((broker.id.0, reason)),
-        (_, Some(controller)) if controller.quorum.as_ref().is_some_and(|it| it.stopping) => {
-            Some((controller.id.0, "stopping"))
-        }
+        (_, Some(controller)) if controller.quorum.stopping => Some((controller.id.0, "stopping")),
         _ => None,
     }
 }

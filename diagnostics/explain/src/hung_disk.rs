@@ -1,10 +1,10 @@
 //! Explains the effects of a disk operation that does not return.
 
 use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_report::Role;
 
 use crate::explanation::{Cause, Problem, Verdict};
 use crate::problems::on_broker;
-use crate::report::Role;
 use crate::view::ClusterView;
 
 impl ClusterView<'_> {

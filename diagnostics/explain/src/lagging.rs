@@ -9,10 +9,10 @@
 //! offsets instead.
 
 use minikafka_model::BrokerId;
+use minikafka_report::{Elapsed, Fetching, FollowerDiagnostics, ReplicaDiagnostics, Role, StreamDiagnostics};
 
+use crate::addresses::address_cause;
 use crate::explanation::Cause;
-use crate::report::{Fetching, FollowerDiagnostics, ReplicaDiagnostics, Role, StreamDiagnostics};
-use crate::time::Elapsed;
 use crate::view::{ClusterView, SLOW_APPEND_MS};
 
 /// A follower whose next request takes longer than this is slow.
@@ -244,7 +244,7 @@ impl ClusterView<'_> {
     fn unable_to_fetch(&self, broker: BrokerId) -> Option<(Cause, String)> {
         if !self.brokers.contains_key(&broker) {
             return Some(match self.address_fault(broker, broker) {
-                Some(fault) => (fault.cause(), format!("cannot be reached: {}", fault.text)),
+                Some(fault) => (address_cause(fault), format!("cannot be reached: {}", fault.text)),
                 None => (Cause::FollowerSilent, "is not responding".to_owned()),
             });
         }
@@ -258,7 +258,7 @@ impl ClusterView<'_> {
         if has_fetch_error
             && let Some(fault) = self.partition.and_then(|it| self.address_fault(broker, it.leader?))
         {
-            return Some((fault.cause(), format!("cannot fetch: {}", fault.text)));
+            return Some((address_cause(fault), format!("cannot fetch: {}", fault.text)));
         }
         if let Some(ReplicaDiagnostics { role: Role::Offline, offline_because: Some(why), .. }) = replica {
             return Some((Cause::FollowerSlow, format!("is not fetching because its log is offline: {why}")));

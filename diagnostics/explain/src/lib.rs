@@ -2,7 +2,7 @@
 //!
 //! No single node has the full picture. The leader knows its log and its followers' progress, a follower
 //! knows the state of its fetcher, and the controllers know broker liveness and whether they have a quorum.
-//! Each node reports its state as [`NodeDiagnostics`], and [`diagnose`] combines the reports into an
+//! Each node reports its state as [`NodeDiagnostics`](minikafka_report::NodeDiagnostics), and [`diagnose`] combines the reports into an
 //! [`Explanation`]. The crate does no I/O and reads no clock.
 //!
 //! Causes are checked in the order of the produce path: rejections come before delays.
@@ -18,15 +18,13 @@
 
 mod addresses;
 mod catalog;
-mod catch_up;
 mod client_activity;
-mod client_problems;
 mod clients;
 mod delay;
 mod diagnose;
-mod disk_evidence;
 mod election;
 mod evidence;
+mod examined;
 mod explanation;
 mod finding;
 mod group;
@@ -34,79 +32,55 @@ mod health;
 mod hung_disk;
 mod incident;
 mod lagging;
-mod log_evidence;
 mod log_history;
 pub mod observed;
 mod opening;
-mod past_failures;
+mod partition_evidence;
 mod problems;
 mod query;
 mod refused_nodes;
 mod refused_topics;
-mod report;
 mod response;
-mod risks;
 mod rules;
 mod silence;
 mod stability;
 mod stage;
 mod stalled_writes;
 mod stream_times;
+mod subject;
+mod survey;
 mod symptom;
 mod text;
-mod time;
 mod trace;
 mod view;
 mod worst_partition;
 
 pub use catalog::FINDING_CODES;
-pub use catch_up::{LagTrend, ReplicationThrottle};
-pub use client_activity::{
-    BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, ListedClient,
-    Rates, merge_clients,
-};
-pub use client_problems::{FailedWrites, ThrottledClient, Throttling};
+pub use client_activity::{ClientList, ClientWarning, ListedClient, merge_clients};
 pub use delay::brief_delay;
 pub use diagnose::diagnose;
-pub use disk_evidence::{DiskEvidence, StrayDirectories, WaitingWork};
 pub use election::Election;
-pub use evidence::{
-    AddressFailure, AdvertisedAddress, ClientEvidence, ClientRefusal, Evidence, EvidenceKind, Gap,
-    LogPosition, MissingTopic, PartitionEvidence, Reading, RefusedClient, Subject, SubjectVerdict,
-    TopicEvidence, Watch,
-};
+pub use evidence::{AddressFailure, AdvertisedAddress, Evidence, Gap, SubjectVerdict, Watch};
+pub use examined::{ExaminedPartition, examine};
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
-pub use finding::{Finding, Findings, NotChecked, Remark, Severity, Translation};
-pub use group::{CoordinatorDiagnostics, diagnose_group, offsets_query};
+pub use finding::{Finding, Findings, Incident, NotChecked, Remark, Severity, Translation};
+pub use group::{diagnose_group, offsets_query};
 pub use health::{ClusterHealth, PartitionHealth, Unhealthy, diagnose_health};
-pub use incident::{ExaminedPartition, Incident, RegisteredBroker, Survey, examine, partitions_to_examine};
-pub use log_evidence::{
-    CleanupSettings, CompactionSettings, IsrDepartures, LogEvidence, OffsetSample, RecordAges, Segments,
-};
+pub use incident::partitions_to_examine;
 pub use log_history::{LogHistory, LogOffsets};
-pub use past_failures::{PastFailures, ReplicationSnapshot};
+pub use partition_evidence::{PartitionEvidence, TopicEvidence};
 pub use problems::{diagnose_cluster, internal_topic_problems, node_problems, problems};
-pub use query::{Acks, PartitionQuery, ProducerParams, Query};
-pub use report::{
-    AddressFault, AddressFaultKind, AutoCreation, AwaitedDirectories, BrokerDiagnostics, BrokerLiveness,
-    ControllerDiagnostics, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics,
-    NodeReport, PartitionDiagnostics, QuorumDiagnostics, Recent, RefusalReason, RefusedNode,
-    ReplicaDiagnostics, Role, ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace, WaitingDuplicate,
-};
+pub use query::Query;
 pub use response::Response;
-pub use risks::{quorum_risk, setting_risk};
 pub use rules::{evaluate, positions_to_read};
 pub use silence::{Heartbeats, heartbeats_of, is_silence_confirmed};
-pub use stability::{
-    BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetDiagnostics,
-    TransactionDiagnostics, TransactionStatus, diagnose_stability,
-};
+pub use stability::{BlockingTransaction, Stability, TransactionStatus, diagnose_stability};
 pub use stage::Stage;
-pub use stalled_writes::{Stall, StalledWrites};
 pub use stream_times::StreamTimes;
+pub use subject::{EvidenceKind, Product, Subject};
+pub use survey::{RegisteredBroker, Survey};
 pub use symptom::{Complaint, Suspect, Symptom};
-pub use time::Elapsed;
-pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
+pub use trace::{Trace, TraceEntry, merge_trace};
 pub use view::{SLOW_APPEND_MS, some_names};
 pub use worst_partition::{representative_partitions, severity, troubled_partitions};
 

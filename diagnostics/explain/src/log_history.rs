@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, Mono};
-
-use crate::catch_up::LagTrend;
-use crate::log_evidence::{IsrDepartures, OffsetSample};
+use minikafka_report::{IsrDepartures, LagTrend, OffsetSample};
 
 /// How far back the samples and the ISR departures reach.
 const KEPT_FOR: Duration = Duration::from_secs(15 * 60);

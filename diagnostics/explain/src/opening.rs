@@ -8,9 +8,8 @@
 use std::collections::BTreeSet;
 
 use crate::catalog::Code;
-use crate::evidence::Subject;
-use crate::finding::{Finding, Findings, Severity};
-use crate::incident::Incident;
+use crate::finding::{Finding, Findings, Incident, Severity};
+use crate::subject::Subject;
 
 /// Pairs of a cause and its effect. If one consumer group has both findings, the cause is shown first,
 /// because the fix for the effect would not help.
@@ -82,8 +81,7 @@ impl Finding {
 }
 
 impl Findings {
-    /// Sets `routine`, `reading_order` and `opening`. Call it again on the response of an older node, or
-    /// after changing the findings.
+    /// Sets `routine`, `reading_order` and `opening`. Call it again after changing the findings.
     pub fn arrange(&mut self, subject: &Subject) {
         for finding in &mut self.findings {
             let is_note = finding.severity == Severity::Note;

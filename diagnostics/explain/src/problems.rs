@@ -6,11 +6,9 @@
 use std::collections::BTreeSet;
 
 use minikafka_model::BrokerId;
+use minikafka_report::{AwaitedDirectories, Elapsed, Node, NodeReport, PartitionQuery};
 
 use crate::explanation::{Cause, Diagnosis, Problem, Source};
-use crate::query::PartitionQuery;
-use crate::report::{AwaitedDirectories, Node, NodeReport};
-use crate::time::Elapsed;
 use crate::view::{ClusterView, names, some_names};
 
 /// Lists the problems in this order: refused nodes, addresses, the quorum, the partition's replicas, and the
@@ -181,7 +179,7 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
             "All nodes respond, a controller is active and every partition has a leader.".to_owned(),
         ),
     };
-    Diagnosis { cause, text, details: view.details(), facts: reports.iter().map(Source::of).collect() }
+    Diagnosis { cause, text, details: view.details(), sources: reports.iter().map(Source::of).collect() }
 }
 
 pub(crate) fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem {
@@ -231,7 +229,7 @@ impl ClusterView<'_> {
         let mut problems = Vec::new();
         for controller in &self.controllers {
             let id = controller.id;
-            let claims_to_follow = controller.quorum.as_ref().is_none_or(|it| it.in_sync.contains(&id));
+            let claims_to_follow = controller.quorum.in_sync.contains(&id);
             let text = if controller.rivals(active) {
                 format!(
                     "Controllers {id} and {} are both active, with different voters. If one started empty and lists only \
@@ -252,7 +250,7 @@ impl ClusterView<'_> {
     }
 
     fn node_problems(&self, report: &NodeReport) -> Vec<Problem> {
-        match (&report.node, &report.said) {
+        match (&report.node, &report.response) {
             (Node::Broker(id), Ok(_)) => [
                 self.hung_disk_problem(*id),
                 self.space_problem(*id),

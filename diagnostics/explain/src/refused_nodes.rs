@@ -1,8 +1,9 @@
 //! Reports the nodes that controllers keep refusing: those that duplicate another's node id, and those of a
 //! separately founded cluster with the same cluster id.
 
+use minikafka_report::{RefusalReason, RefusedNode};
+
 use crate::explanation::{Cause, Outcome, Problem, Verdict};
-use crate::report::{RefusalReason, RefusedNode};
 use crate::view::ClusterView;
 
 impl ClusterView<'_> {

@@ -5,9 +5,8 @@
 //! reach the controller. So the silence counts as an outage only once the other nodes have lost contact too.
 
 use minikafka_model::{BrokerId, ControllerId};
+use minikafka_report::{Node, NodeReport, PartitionQuery};
 
-use crate::query::PartitionQuery;
-use crate::report::{Node, NodeReport};
 use crate::view::ClusterView;
 
 /// A broker's heartbeat is overdue after this time or half of its session, whichever is shorter. This is more
@@ -24,10 +23,7 @@ pub fn is_silence_confirmed(node: &Node, reports: &[NodeReport]) -> bool {
         // late, and nothing is confirmed without its report.
         let has_broker_with_controller =
             view.brokers.values().any(|it| it.controller_silence_ms.is_some() && !it.has_stale_metadata());
-        let has_voter_with_leader = view
-            .controllers
-            .iter()
-            .any(|it| it.quorum.as_ref().is_some_and(|quorum| quorum.in_sync.contains(&it.id)));
+        let has_voter_with_leader = view.controllers.iter().any(|it| it.quorum.in_sync.contains(&it.id));
         let has_any_report = !view.brokers.is_empty() || !view.controllers.is_empty();
         return has_any_report && !has_broker_with_controller && !has_voter_with_leader;
     };
@@ -45,11 +41,10 @@ pub fn is_silence_confirmed(node: &Node, reports: &[NodeReport]) -> bool {
                 (_, None) => liveness.fenced,
             }
         }),
-        Node::Controller(name) => match (name.parse().map(ControllerId), &active.quorum) {
-            (Ok(id), Some(quorum)) => !quorum.in_sync.contains(&id),
+        Node::Controller(name) => match name.parse().map(ControllerId) {
+            Ok(id) => !active.quorum.in_sync.contains(&id),
             // The controller is known only by its address. Any voter that is out of sync may be this one.
-            (Err(_), Some(quorum)) => quorum.in_sync.len() < quorum.voters.len(),
-            (_, None) => true,
+            Err(_) => active.quorum.in_sync.len() < active.quorum.voters.len(),
         },
     }
 }

@@ -5,84 +5,27 @@
 //! and an entry disappears from the list once its cause has ended.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use minikafka_model::BrokerId;
-use serde::{Deserialize, Serialize};
+use minikafka_report::{PartitionQuery, Stall, StalledWrites};
 
 use crate::explanation::{Explanation, Outcome};
-use crate::query::{Acks, PartitionQuery};
-use crate::time::Elapsed;
 
-/// How a write is stalled.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "state", rename_all = "snake_case")]
-pub enum Stall {
-    /// The write failed with an error that clients retry.
-    Retried {
-        /// Kafka's name of the error.
-        error: String,
-        /// The number of failed attempts.
-        count: u64,
-        /// The time since the last failed attempt.
-        ms_ago: u64,
-        /// Whether the write keeps failing, with no successful request of the client in between.
-        persists: bool,
-    },
-    /// The broker has not responded yet.
-    Waiting,
-    /// The client keeps asking for the topic's leaders, and this partition's leader is missing or silent.
-    NoLeader { leader: Option<BrokerId> },
-}
-
-/// One client's stalled writes to one partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StalledWrites {
-    pub topic: String,
-    pub partition: i32,
-    #[serde(flatten)]
-    pub stall: Stall,
-    /// How long this has lasted.
-    pub for_ms: u64,
-    /// The request's `acks`, with -1 for all.
-    pub acks: i16,
-    /// The request's timeout.
-    pub timeout_ms: u64,
-    /// The reason from the diagnosis, or the broker's own reason if the diagnosis finds no cause.
-    pub why: String,
-}
-
-impl StalledWrites {
-    /// Returns the query for a hypothetical write with the same partition, `acks` and timeout.
-    pub fn query(&self) -> PartitionQuery {
-        let acks = match self.acks {
-            0 => Acks::None,
-            1 => Acks::Leader,
-            _ => Acks::All,
-        };
-        PartitionQuery {
-            acks,
-            timeout_ms: self.timeout_ms,
-            ..PartitionQuery::new(&self.topic, self.partition)
-        }
+/// Takes the reason from the diagnosis, if there is one. Returns whether the writes are still stalled.
+fn take_reason(writes: &mut StalledWrites, diagnosis: Option<&Explanation>) -> bool {
+    let explains_stall = |it: &&Explanation| match it.outcome {
+        Outcome::Accepted { after_ms } => after_ms.is_some() && writes.stall == Stall::Waiting,
+        _ => true,
+    };
+    if let Some(cause) = diagnosis.filter(explains_stall) {
+        writes.why.clone_from(&cause.text);
+        return true;
     }
-
-    /// Takes the reason from the diagnosis, if there is one. Returns whether the writes are still stalled.
-    fn explain(&mut self, diagnosis: Option<&Explanation>) -> bool {
-        let explains_stall = |it: &&Explanation| match it.outcome {
-            Outcome::Accepted { after_ms } => after_ms.is_some() && self.stall == Stall::Waiting,
-            _ => true,
-        };
-        if let Some(cause) = diagnosis.filter(explains_stall) {
-            self.why.clone_from(&cause.text);
-            return true;
-        }
-        // No cause was found. Retries stay listed if they keep failing. The other kinds stay only if they
-        // were not diagnosed at all.
-        match self.stall {
-            Stall::Retried { persists, .. } => persists,
-            Stall::Waiting | Stall::NoLeader { .. } => diagnosis.is_none(),
-        }
+    // No cause was found. Retries stay listed if they keep failing. The other kinds stay only if they
+    // were not diagnosed at all.
+    match writes.stall {
+        Stall::Retried { persists, .. } => persists,
+        Stall::Waiting | Stall::NoLeader { .. } => diagnosis.is_none(),
     }
 }
 
@@ -115,29 +58,11 @@ pub(crate) fn explain(all: &mut Vec<StalledWrites>, diagnoses: &[(PartitionQuery
         let query = writes.query();
         let diagnosis =
             diagnoses.iter().find(|(diagnosed, _)| *diagnosed == query).map(|(_, diagnosis)| diagnosis);
-        writes.explain(diagnosis) && seen.insert((query.topic, query.partition))
+        take_reason(writes, diagnosis) && seen.insert((query.topic, query.partition))
     });
     // A missing leader comes last. It is inferred from Metadata requests, which name no partition, so the
     // client may never write to this partition.
     all.sort_by_key(|writes| matches!(writes.stall, Stall::NoLeader { .. }));
-}
-
-impl fmt::Display for StalledWrites {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let StalledWrites { topic, partition, why, .. } = self;
-        let time = Elapsed(self.for_ms);
-        match &self.stall {
-            Stall::Retried { error, count, .. } => {
-                write!(f, "{count} x {error} from {topic}-{partition} in {time}. {why}")
-            }
-            Stall::Waiting => write!(f, "a write to {topic}-{partition} has waited for {time}. {why}"),
-            Stall::NoLeader { .. } => write!(
-                f,
-                "it keeps asking for the leaders of {topic}, and cannot read or write {topic}-{partition}. \
-                 {why}"
-            ),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -12,8 +12,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use minikafka_model::Mono;
-
-use crate::report::{StreamDiagnostics, StreamPace};
+use minikafka_report::{StreamDiagnostics, StreamPace};
 
 /// A request that took the leader longer than this was waiting for records, not reading them.
 const MAX_READ_US: u64 = 10_000;

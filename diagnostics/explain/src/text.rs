@@ -64,3 +64,15 @@ pub(crate) fn capitalized(mut sentence: String) -> String {
     }
     sentence
 }
+
+/// The sentence "The same holds for 2 other partitions." for a `count` of 3, which includes the partition
+/// that was described. It is empty if there are no others.
+pub(crate) fn same_for_rest(count: usize) -> Text {
+    match count {
+        0 | 1 => Text::default(),
+        _ => Text::new(
+            format!(" The same holds for {}.", counted(count - 1, "other partition")),
+            format!("另有 {} 个分区也是如此。", count - 1),
+        ),
+    }
+}

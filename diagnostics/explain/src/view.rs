@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use minikafka_model::{BrokerId, ControllerId};
-
-use crate::query::PartitionQuery;
-use crate::report::{
+use minikafka_report::{
     BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, IsrChange, Node, NodeReport,
-    PartitionDiagnostics, QuorumDiagnostics, ReplicaDiagnostics, Role,
+    PartitionDiagnostics, PartitionQuery, QuorumDiagnostics, ReplicaDiagnostics, Role,
 };
+
 use crate::text::{MAX_LISTED, capitalized, counted};
 
 /// An append that takes this many milliseconds or more indicates a slow disk.
@@ -82,14 +81,14 @@ pub(crate) fn plural_names<T: Display>(noun: &str, list: &[T]) -> String {
 /// Whether the report is of a controller that is not known to be an observer.
 fn may_be_voter(report: &NodeReport, quorum: Option<&QuorumDiagnostics>) -> bool {
     let Node::Controller(name) = &report.node else { return false };
-    let reported = report.said.as_ref().ok().and_then(|it| Some(it.controller.as_ref()?.id));
+    let reported = report.response.as_ref().ok().and_then(|it| Some(it.controller.as_ref()?.id));
     let id = reported.or_else(|| name.parse().ok().map(ControllerId));
     quorum.zip(id).is_none_or(|(quorum, id)| quorum.voters.contains(&id))
 }
 
 impl<'a> ClusterView<'a> {
     pub(crate) fn of(query: &'a PartitionQuery, reports: &'a [NodeReport]) -> ClusterView<'a> {
-        let diagnostics = || reports.iter().filter_map(|report| report.said.as_ref().ok());
+        let diagnostics = || reports.iter().filter_map(|report| report.response.as_ref().ok());
         let brokers: BTreeMap<_, _> =
             diagnostics().filter_map(|it| it.broker.as_ref()).map(|it| (it.id, it)).collect();
         let controllers: Vec<_> = diagnostics().filter_map(|it| it.controller.as_ref()).collect();
@@ -101,7 +100,7 @@ impl<'a> ClusterView<'a> {
 
         // The controller with the newest state knows best which controllers are voters.
         let best_informed = controllers.iter().max_by_key(|it| (it.term, it.active, it.metadata_offset));
-        let quorum = best_informed.and_then(|it| it.quorum.as_ref()).filter(|it| !it.voters.is_empty());
+        let quorum = best_informed.map(|it| &it.quorum).filter(|it| !it.voters.is_empty());
         let voters = || reports.iter().filter(|it| may_be_voter(it, quorum));
         ClusterView {
             query,
@@ -109,7 +108,7 @@ impl<'a> ClusterView<'a> {
             partition: newest.and_then(|(_, partition)| partition),
             voters: voters().count(),
             responding_voters: voters()
-                .filter(|it| it.said.as_ref().is_ok_and(|it| it.controller.is_some()))
+                .filter(|it| it.response.as_ref().is_ok_and(|it| it.controller.is_some()))
                 .count(),
             brokers,
             controllers,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use minikafka_model::BrokerId;
+use minikafka_report::{NodeReport, PartitionDiagnostics};
 
 use crate::explanation::{Cause, Explanation, Outcome};
-use crate::report::{NodeReport, PartitionDiagnostics};
 
 /// The most partitions that are picked to stand for the others.
 const MAX_REPRESENTATIVES: usize = 12;
@@ -56,7 +56,7 @@ pub(crate) fn representatives<'a>(
 
 /// The partitions of the topic with a problem that only their brokers see.
 pub fn troubled_partitions(reports: &[NodeReport]) -> BTreeSet<i32> {
-    let brokers = || reports.iter().filter_map(|report| report.said.as_ref().ok()?.broker.as_ref());
+    let brokers = || reports.iter().filter_map(|report| report.response.as_ref().ok()?.broker.as_ref());
     let failing = brokers().flat_map(|it| &it.failed_writes).map(|it| it.partition);
     let troubled = brokers().flat_map(|it| it.troubled_partitions.iter().copied());
     troubled.take(MAX_TROUBLED).chain(failing.take(1)).collect()

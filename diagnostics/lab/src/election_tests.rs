@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 
 use minikafka_control::{ElectionKind, ElectionRules, Faults, PartitionUpdate, change_partition};
-use minikafka_explain::{
-    BrokerLiveness, ControllerDiagnostics, Election, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics,
-    PartitionQuery, diagnose,
-};
+use minikafka_explain::{Election, diagnose};
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{BrokerId, ControllerId, Term};
+use minikafka_report::{
+    BrokerLiveness, ControllerDiagnostics, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics,
+    PartitionQuery,
+};
 use minikafka_watch::{
     BrokerReport, ControllerReport, Metadata, NodeCondition, Partition, Raft, Report, Roles,
 };
@@ -140,14 +141,19 @@ impl World {
             }),
             brokers: BROKERS.map(session).to_vec(),
             shortage: None,
-            quorum: None,
+            quorum: minikafka_report::QuorumDiagnostics::default(),
             refused_nodes: Vec::new(),
             waiting_duplicates: Vec::new(),
-            stop_leases: None,
+            stop_leases: Vec::new(),
             metadata_followers: Vec::new(),
         };
 
-        let report = |node, said| NodeReport { node, age_ms: 0, said: Ok(said), address_faults: Vec::new() };
+        let report = |node, response| NodeReport {
+            node,
+            age_ms: 0,
+            response: Ok(response),
+            address_faults: Vec::new(),
+        };
         let followers = BROKERS.into_iter().filter(|id| state.leader != Some(BrokerId(*id)));
         let mut reports = Vec::from_iter(
             followers.map(|id| report(Node::Broker(BrokerId(id)), self.condition(id).diagnostics)),
@@ -170,7 +176,7 @@ impl World {
         observed.update(0, CONTROLLER, None, Ok(Report { roles, ..Report::default() }));
         for id in BROKERS {
             let broker =
-                BrokerReport { registered: true, condition: Some(self.condition(id)), ..Default::default() };
+                BrokerReport { registered: true, condition: self.condition(id), ..Default::default() };
             let roles = Roles { broker: Some(broker), controller: None };
             observed.update(0, id, None, Ok(Report { roles, ..Report::default() }));
             if self.fenced.contains(&BrokerId(id)) {

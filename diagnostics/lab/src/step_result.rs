@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use minikafka_explain::Role;
+use minikafka_report::Role;
 use serde::{Deserialize, Serialize};
 
 use crate::view::{Replica, State, View};

@@ -1,8 +1,8 @@
-use minikafka_explain::{
+use minikafka_model::{BrokerId, ControllerId, Term};
+use minikafka_report::{
     BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, HungDisk, Limits, NodeDiagnostics,
     ServiceDiagnostics,
 };
-use minikafka_model::{BrokerId, ControllerId, Term};
 use minikafka_watch::{
     BrokerReport, ControllerReport, Metadata, NodeCondition, Partition, Raft, Report, Roles, TopicOverrides,
 };
@@ -36,7 +36,7 @@ fn cluster_with(voters: [i32; 3], change: impl Fn(i32, &mut Roles)) -> Observed 
         offset: Some(9),
         unfenced: vec![1, 2, 3],
         partitions: vec![partition],
-        overrides: Some(TopicOverrides::default()),
+        overrides: TopicOverrides::default(),
         ..Metadata::default()
     };
     let mut observed = Observed { metadata, ..Observed::default() };
@@ -45,7 +45,7 @@ fn cluster_with(voters: [i32; 3], change: impl Fn(i32, &mut Roles)) -> Observed 
             registered: true,
             heartbeat_ms: 2000,
             lag_ms: 30_000,
-            condition: Some(broker_condition(id, |_| {})),
+            condition: broker_condition(id, |_| {}),
             metadata: Some(Metadata { offset: Some(8), ..Metadata::default() }),
             ..BrokerReport::default()
         };
@@ -54,7 +54,7 @@ fn cluster_with(voters: [i32; 3], change: impl Fn(i32, &mut Roles)) -> Observed 
             voters: 3,
             session_ms: 9000,
             sessions_ms: vec![(2, 8000), (3, 8000)],
-            condition: Some(controller_condition(id, |it| it.active = id == voters[0])),
+            condition: controller_condition(id, |it| it.active = id == voters[0]),
             ..ControllerReport::default()
         };
         let mut roles = Roles {
@@ -107,10 +107,10 @@ fn controller_condition(id: i32, change: impl Fn(&mut ControllerDiagnostics)) ->
         partition: None,
         brokers: Vec::new(),
         shortage: None,
-        quorum: None,
+        quorum: minikafka_report::QuorumDiagnostics::default(),
         refused_nodes: Vec::new(),
         waiting_duplicates: Vec::new(),
-        stop_leases: None,
+        stop_leases: Vec::new(),
         metadata_followers: Vec::new(),
     };
     change(&mut controller);
@@ -148,17 +148,14 @@ fn health_names_the_worst_problem() {
 
 #[test]
 fn a_partition_that_waits_for_a_directory_is_not_healthy() {
-    let wait = minikafka_explain::AwaitedDirectories {
-        brokers: vec![1],
-        is_every_replica: true,
-        absent: Vec::new(),
-    };
+    let wait =
+        minikafka_report::AwaitedDirectories { brokers: vec![1], is_every_replica: true, absent: Vec::new() };
     let condition = broker_condition(1, |it| {
         it.service.awaited_directories = [("lab:0".to_owned(), wait.clone())].into();
     });
     let observed = cluster_with(SEPARATE, |id, roles| {
         if let (1, Some(broker)) = (id, &mut roles.broker) {
-            broker.condition = Some(condition.clone());
+            broker.condition = condition.clone();
         }
     });
     let view = observed.view(0, &[]);
@@ -185,8 +182,8 @@ fn a_problem_of_a_running_node_is_not_healthy() {
         (101, controller_condition(101, |it| it.brokers = vec![session(4, true, 8000)]), "Broker 4 "),
     ] {
         let observed = cluster_with(SEPARATE, |id, roles| match roles {
-            Roles { broker: Some(broker), .. } if id == node => broker.condition = Some(condition.clone()),
-            Roles { controller: Some(it), .. } if id == node => it.condition = Some(condition.clone()),
+            Roles { broker: Some(broker), .. } if id == node => broker.condition = condition.clone(),
+            Roles { controller: Some(it), .. } if id == node => it.condition = condition.clone(),
             _ => {}
         });
         let health = observed.view(0, &[]).health;
@@ -196,18 +193,10 @@ fn a_problem_of_a_running_node_is_not_healthy() {
 }
 
 #[test]
-fn nodes_of_an_earlier_release_are_judged_by_what_they_report() {
-    let old =
-        || cluster_with(SEPARATE, |_, roles| roles.broker.iter_mut().for_each(|it| it.condition = None));
-    assert_eq!(old().view(0, &[]).health.status, Severity::Healthy);
-    assert_eq!(without(old(), 103).view(0, &[]).health.status, Severity::NodeDown);
-}
-
-#[test]
 fn a_topic_inherits_from_its_leader_and_from_the_active_controller() {
     let mut observed = cluster_with(SEPARATE, |id, roles| {
-        roles.broker.iter_mut().for_each(|it| it.default_min_isr = Some(if id == 1 { 5 } else { 1 }));
-        roles.controller.iter_mut().for_each(|it| it.default_unclean = Some(id == SEPARATE[0]));
+        roles.broker.iter_mut().for_each(|it| it.default_min_isr = if id == 1 { 5 } else { 1 });
+        roles.controller.iter_mut().for_each(|it| it.default_unclean = id == SEPARATE[0]);
     });
     let settings = |observed: &Observed| {
         let state = &observed.view(0, &[]).partitions["lab:0"].state;
@@ -216,7 +205,7 @@ fn a_topic_inherits_from_its_leader_and_from_the_active_controller() {
     assert_eq!(settings(&observed), (3, true));
 
     let topics = || ["lab".to_owned()].into();
-    observed.metadata.overrides = Some(TopicOverrides { min_isr: topics(), unclean: topics() });
+    observed.metadata.overrides = TopicOverrides { min_isr: topics(), unclean: topics() };
     assert_eq!(settings(&observed), (2, false));
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::{Explanation, FailedWrites, TransactionStatus};
+use minikafka_explain::{Explanation, TransactionStatus};
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
+use minikafka_report::FailedWrites;
 use minikafka_watch::{Partition, Raft, partition_key};
 use serde::{Deserialize, Serialize};
 
@@ -336,7 +337,7 @@ pub struct Transaction {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Replica {
     pub broker: i32,
-    pub role: Option<minikafka_explain::Role>,
+    pub role: Option<minikafka_report::Role>,
     pub log_start: Option<i64>,
     pub log_end: Option<i64>,
     pub high_watermark: Option<i64>,

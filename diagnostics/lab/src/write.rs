@@ -1,6 +1,7 @@
 //! The settings and the results of the built-in producer.
 
-use minikafka_explain::{Cause, PartitionQuery};
+use minikafka_explain::Cause;
+use minikafka_report::PartitionQuery;
 use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
 
@@ -69,8 +70,8 @@ impl ProducerConfig {
     /// Describes this producer's next write to `explain`.
     pub fn query(&self) -> PartitionQuery {
         let acks = match self.acks {
-            Acks::All => minikafka_explain::Acks::All,
-            Acks::Leader => minikafka_explain::Acks::Leader,
+            Acks::All => minikafka_report::Acks::All,
+            Acks::Leader => minikafka_report::Acks::Leader,
         };
         PartitionQuery {
             acks,

@@ -1,8 +1,7 @@
 //! The request and response of `POST /v1/watch`, with which the UI server polls a node.
 //!
 //! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
-//! partitions are keyed by [`partition_key`]. The format is internal and may change between releases. "Absent
-//! up to 0.3.0" on a field means that nodes of that release and earlier ones do not send it.
+//! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
 //!
 //! [`safe_to_stop`] predicts from the same [`Metadata`] what stopping a node would lose, and [`collect`]
 //! gathers the evidence for `explain`.
@@ -10,26 +9,24 @@
 pub mod collect;
 mod failover;
 mod log_page;
-pub mod release;
 mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use failover::majority;
 pub use log_page::{LogPage, LogRange, TransactionOutcome};
-use minikafka_explain::{
-    AddressFault, FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics,
-};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
 use minikafka_model::config::keys::topic::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
 use minikafka_model::config::{Resolved, TopicKey};
 use minikafka_model::group::GroupSummary;
+use minikafka_report::{
+    AddressFault, FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 pub use stop::{
-    LeaseRequest, Risk, RiskKind, StopAnnouncement, StopError, StopLeases, StopQuery, StopVerdict,
-    safe_to_stop,
+    Risk, RiskKind, StopError, StopLeases, StopQuery, StopVerdict, announce_stop, decide_stop, safe_to_stop,
 };
 
 /// The maximum number of partitions that are watched in detail.
@@ -115,7 +112,7 @@ pub struct Fault {
     pub kind: String,
     pub peer: String,
     pub delay_ms: u64,
-    /// The limit of a slow link. Release 0.4.0 does not send it.
+    /// The limit of a slow link.
     pub bytes_per_s: Option<u64>,
     pub expires_in_ms: u64,
 }
@@ -123,15 +120,13 @@ pub struct Fault {
 /// What a node reports in its role as a broker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct BrokerReport {
-    /// The broker id. Release 0.2.0 does not send it.
-    pub id: Option<i32>,
+    /// The broker id.
+    pub id: i32,
     /// The advertised address of the inter-broker listener.
     pub address: Option<String>,
     /// The name and the advertised address of each listener.
-    #[serde(default)]
     pub listeners: Vec<(String, String)>,
-    /// The security protocol at each advertised address. Absent up to 0.3.0.
-    #[serde(default)]
+    /// The security protocol at each advertised address.
     pub protocols: BTreeMap<String, String>,
     pub registered: bool,
     pub stopping: bool,
@@ -143,23 +138,21 @@ pub struct BrokerReport {
     /// The partitions that the broker leads, if the request has set `led`.
     pub led: Option<BTreeMap<String, Led>>,
     /// The groups that the broker coordinates, if the request has set `led`.
-    #[serde(default)]
     pub groups: Vec<GroupSummary>,
     /// The broker's diagnostics for each watched partition.
-    pub facts: BTreeMap<String, NodeDiagnostics>,
+    #[serde(rename = "facts")]
+    pub partitions: BTreeMap<String, NodeDiagnostics>,
     /// The log of each watched partition that has a replica on this broker.
     pub logs: BTreeMap<String, Log>,
-    #[serde(default)]
     pub transactions: BTreeMap<String, TransactionDiagnostics>,
     pub fetchers: Vec<Fetcher>,
     /// The broker's steps of the requested trace.
     pub steps: Vec<Step>,
-    #[serde(default)]
     pub failed_writes: Vec<FailedWrites>,
-    /// The broker's `min.insync.replicas` for a topic without its own. Absent up to 0.3.0.
-    pub default_min_isr: Option<usize>,
-    /// The broker's state for the cluster's health check. Absent up to 0.3.0.
-    pub condition: Option<NodeCondition>,
+    /// The broker's `min.insync.replicas` for a topic without its own.
+    pub default_min_isr: usize,
+    /// The broker's state for the cluster's health check.
+    pub condition: NodeCondition,
 }
 
 /// The state of a broker or controller that does not concern a particular partition. The health of the
@@ -215,29 +208,28 @@ pub struct Fetcher {
 /// What a node reports in its role as a controller.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ControllerReport {
-    /// The controller id. Release 0.2.0 does not send it.
-    pub id: Option<i32>,
+    /// The controller id.
+    pub id: i32,
     pub raft: Raft,
     pub voters: usize,
-    /// The ids of the voters. Release 0.2.0 does not send them, because there every controller is a voter.
-    #[serde(default)]
+    /// The ids of the voters.
     pub voter_ids: Vec<i32>,
     /// The timeout of a broker's session.
     pub session_ms: u64,
     /// The time that voters may take to replace a failed leader, including one split vote.
     pub election_ms: u64,
     /// `minikafka.fast.failover.enable`.
-    #[serde(default)]
     pub fast_failover: bool,
     /// On the active controller: each broker's id, and the time until its session expires.
     pub sessions_ms: Vec<(i32, u64)>,
     pub metadata: Option<Metadata>,
     /// The controller's diagnostics for each watched partition.
-    pub facts: BTreeMap<String, NodeDiagnostics>,
-    /// The controller's `unclean.leader.election.enable` for a topic without its own. Absent up to 0.3.0.
-    pub default_unclean: Option<bool>,
-    /// The controller's state for the cluster's health check. Absent up to 0.3.0.
-    pub condition: Option<NodeCondition>,
+    #[serde(rename = "facts")]
+    pub partitions: BTreeMap<String, NodeDiagnostics>,
+    /// The controller's `unclean.leader.election.enable` for a topic without its own.
+    pub default_unclean: bool,
+    /// The controller's state for the cluster's health check.
+    pub condition: NodeCondition,
 }
 
 /// A controller's own view of its place in the quorum.
@@ -255,11 +247,10 @@ pub struct Metadata {
     pub offset: Option<i64>,
     pub unfenced: Vec<i32>,
     /// The unfenced brokers that are in a controlled shutdown.
-    #[serde(default)]
     pub shutting_down: Vec<i32>,
     pub partitions: Vec<Partition>,
-    /// The topics that override a default. Absent up to 0.3.0.
-    pub overrides: Option<TopicOverrides>,
+    /// The topics that override a default.
+    pub overrides: TopicOverrides,
 }
 
 /// The topics that have their own value of a setting. Other topics use a default, which may vary by node.
@@ -284,8 +275,7 @@ pub struct Partition {
     pub min_isr: usize,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
-    /// Whether `minikafka.replica.straggler.ms` is on. Absent up to 0.3.0.
-    #[serde(default)]
+    /// Whether `minikafka.replica.straggler.ms` is on.
     pub removes_stragglers: bool,
 }
 
@@ -323,10 +313,10 @@ impl Metadata {
                 topics.filter(|topic| image.config(ConfigResource::Topic(topic.id), key.name()).is_some());
             topics.map(|topic| topic.name.to_string()).collect()
         };
-        let overrides = Some(TopicOverrides {
+        let overrides = TopicOverrides {
             min_isr: topics_overriding(MIN_INSYNC_REPLICAS),
             unclean: topics_overriding(UNCLEAN_LEADER_ELECTION_ENABLE),
-        });
+        };
 
         let unfenced_brokers = || image.brokers().values().filter(|broker| !broker.fenced);
         let unfenced = unfenced_brokers().map(|broker| broker.id.0).collect();

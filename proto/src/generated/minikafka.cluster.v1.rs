@@ -36,6 +36,9 @@ pub struct Status {
     /// with INCONSISTENT_CLUSTER_ID: the controller's, if the caller has another
     #[prost(bytes = "bytes", tag = "6")]
     pub founding: ::prost::bytes::Bytes,
+    /// the command has had no effect, and will have none; otherwise that is unknown
+    #[prost(bool, tag = "7")]
+    pub not_executed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Listener {

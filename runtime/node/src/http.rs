@@ -40,7 +40,7 @@ pub enum DiagnosticQuery {
 /// The future result of a [`DiagnosticQuery`]. An error describes an invalid query.
 pub type DiagnosticFuture = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 
-/// Supplies a node's HTTP responses. It runs on the HTTP thread, and only [`HttpHandler::ask`] may wait for
+/// Supplies a node's HTTP responses. It runs on the HTTP thread, and only [`HttpHandler::query`] may wait for
 /// the network.
 pub trait HttpHandler: Send + Sync + 'static {
     /// The reasons why the node is not ready. Empty if it is ready.
@@ -52,7 +52,7 @@ pub trait HttpHandler: Send + Sync + 'static {
     /// The effective configuration, each value with its source.
     fn config(&self) -> Value;
     /// Runs a query across nodes with the given URL parameters.
-    fn ask(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture;
+    fn query(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture;
     /// Adds this node's metrics to a scrape.
     fn metrics(&self, scrape: &mut Scrape);
     /// The fields that the node's roles add to the response of `/v1/watch`.
@@ -287,7 +287,7 @@ async fn safe_to_stop(
     let started = Instant::now();
     loop {
         let verdict =
-            shared.handler.ask(DiagnosticQuery::SafeToStop, params.clone()).await.map_err(invalid)?;
+            shared.handler.query(DiagnosticQuery::SafeToStop, params.clone()).await.map_err(invalid)?;
         if verdict["safe"] == true {
             return Ok((StatusCode::OK, Json(verdict)));
         }
@@ -320,7 +320,7 @@ async fn diagnose(
     State(shared): State<Shared>,
     Query(params): Query<BTreeMap<String, String>>,
 ) -> (StatusCode, Json<Value>) {
-    respond(shared.handler.ask(query, params)).await
+    respond(shared.handler.query(query, params)).await
 }
 
 async fn client_faults(State(shared): State<Shared>, body: String) -> (StatusCode, Json<Value>) {
@@ -427,7 +427,7 @@ mod tests {
             json!({"node.id": {"value": "1", "source": "default"}})
         }
 
-        fn ask(&self, _: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
+        fn query(&self, _: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
             Box::pin(async move {
                 params
                     .get("topic")
@@ -441,7 +441,7 @@ mod tests {
         }
     }
 
-    async fn ask(address: SocketAddr, request: &str, body: &str) -> (u16, Value) {
+    async fn request(address: SocketAddr, request: &str, body: &str) -> (u16, Value) {
         let mut stream = TcpStream::connect(address).await.expect("connected");
         let text = format!(
             "{request} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
@@ -467,20 +467,23 @@ mod tests {
     #[tokio::test]
     async fn routes_serve_the_handlers_data() {
         let (address, shutdown, task) = served(None).await;
-        assert_eq!(ask(address, "GET /health/live", "").await.0, 200);
-        let (status, body) = ask(address, "GET /health/ready", "").await;
+        assert_eq!(request(address, "GET /health/live", "").await.0, 200);
+        let (status, body) = request(address, "GET /health/ready", "").await;
         assert_eq!((status, &body["because"][0]), (503, &json!("the broker is fenced")));
-        assert_eq!(ask(address, "GET /v1/state", "").await, (200, json!({"replicas": []})));
-        assert_eq!(ask(address, "GET /v1/config", "").await.1["node.id"]["value"], "1");
-        let (_, body) = ask(address, "GET /v1/events?after=5&limit=2", "").await;
+        assert_eq!(request(address, "GET /v1/state", "").await, (200, json!({"replicas": []})));
+        assert_eq!(request(address, "GET /v1/config", "").await.1["node.id"]["value"], "1");
+        let (_, body) = request(address, "GET /v1/events?after=5&limit=2", "").await;
         assert_eq!(body, json!({"events": [{"seq": 6}, {"seq": 7}]}));
-        assert_eq!(ask(address, "GET /v1/events?after=x", "").await.0, 400);
-        assert_eq!(ask(address, "GET /v1/explain?topic=t", "").await, (200, json!({"text": "t"})));
-        assert_eq!(ask(address, "GET /v1/explain", "").await, (400, json!({"error": "topic is missing"})));
-        assert_eq!(ask(address, "GET /v1/faults", "").await.0, 404, "faults are not enabled");
-        assert_eq!(ask(address, "POST /v1/faults", "{}").await.0, 404);
-        assert_eq!(ask(address, "POST /v1/faults/clock", "{}").await.0, 404);
-        assert_eq!(ask(address, "POST /v1/faults/panic", "{}").await.0, 404);
+        assert_eq!(request(address, "GET /v1/events?after=x", "").await.0, 400);
+        assert_eq!(request(address, "GET /v1/explain?topic=t", "").await, (200, json!({"text": "t"})));
+        assert_eq!(
+            request(address, "GET /v1/explain", "").await,
+            (400, json!({"error": "topic is missing"}))
+        );
+        assert_eq!(request(address, "GET /v1/faults", "").await.0, 404, "faults are not enabled");
+        assert_eq!(request(address, "POST /v1/faults", "{}").await.0, 404);
+        assert_eq!(request(address, "POST /v1/faults/clock", "{}").await.0, 404);
+        assert_eq!(request(address, "POST /v1/faults/panic", "{}").await.0, 404);
         shutdown.request();
         task.await.expect("the task lives").expect("ended in order");
     }
@@ -490,8 +493,8 @@ mod tests {
         let faults = Arc::new(Faults::new());
         let (address, ..) = served(Some(faults.clone())).await;
         let spec = r#"{"kind":"replication","peer":"2","direction":"in","action":"drop","for_ms":60000}"#;
-        assert_eq!(ask(address, "POST /v1/faults", spec).await, (200, json!({"id": 1})));
-        let (_, listed) = ask(address, "GET /v1/faults", "").await;
+        assert_eq!(request(address, "POST /v1/faults", spec).await, (200, json!({"id": 1})));
+        let (_, listed) = request(address, "GET /v1/faults", "").await;
         assert_eq!(
             (&listed["faults"][0]["kind"], &listed["faults"][0]["bitten"]),
             (&json!("replication"), &json!(0))
@@ -501,11 +504,11 @@ mod tests {
             (r#"{"kind":"replication","action":"drop","for_ms":1,"spelling":1}"#, "spelling"),
             (r#"{"kind":"disk","action":"drop","for_ms":1}"#, "slow"),
         ] {
-            let (status, body) = ask(address, "POST /v1/faults", bad).await;
+            let (status, body) = request(address, "POST /v1/faults", bad).await;
             assert!(status == 400 && body["error"].as_str().is_some_and(|e| e.contains(word)), "{body}");
         }
-        assert_eq!(ask(address, "DELETE /v1/faults?id=7", "").await.1, json!({"ended": 0}));
-        assert_eq!(ask(address, "DELETE /v1/faults", "").await.1, json!({"ended": 1}));
+        assert_eq!(request(address, "DELETE /v1/faults?id=7", "").await.1, json!({"ended": 0}));
+        assert_eq!(request(address, "DELETE /v1/faults", "").await.1, json!({"ended": 1}));
         assert!(faults.list().is_empty());
     }
 
@@ -514,7 +517,7 @@ mod tests {
         let (address, shutdown, task) = served(None).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(b"GET /v1/state HTTP/1.1\r\nhost:").await.expect("sent");
-        assert_eq!(ask(address, "GET /health/live", "").await.0, 200);
+        assert_eq!(request(address, "GET /health/live", "").await.0, 200);
         shutdown.request();
         let ended = tokio::time::timeout(10 * GRACE, task).await.expect("in time");
         ended.expect("the task lives").expect("ended in order");

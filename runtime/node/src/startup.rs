@@ -7,8 +7,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use minikafka_explain::{quorum_risk, setting_risk};
-use minikafka_model::config::{Resolved, Roles, keys};
+use minikafka_model::config::{Resolved, Roles, keys, quorum_risk, setting_risk};
 
 use crate::load_config::{
     ConfigProblems, LoadedConfig, environment, load_config, load_config_texts, read_config_file,

@@ -15,7 +15,7 @@ pub const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
 pub struct NodeVersion {
     /// Its role and id, such as `broker 1`.
     pub node: String,
-    /// Its release number. `None` if it did not respond, or runs a release up to 0.2.0.
+    /// Its release number. `None` if it did not respond.
     pub release: Option<String>,
     /// The highest level of `minikafka.version` that it supports; `None` if it did not respond.
     pub max_level: Option<u16>,
@@ -28,11 +28,9 @@ pub struct ClusterVersions {
     pub finalized_level: u16,
     pub nodes: Vec<NodeVersion>,
     /// The random id that the cluster got when it was created (its *founding*). Present from level 2 on.
-    #[serde(default)]
     pub founding: Option<String>,
-    /// The brokers that get no new replicas. Absent before 0.4.0.
-    #[serde(default)]
-    pub cordoned: Option<Vec<i32>>,
+    /// The brokers that get no new replicas.
+    pub cordoned: Vec<i32>,
 }
 
 /// Returns what `--version` prints after the program's name.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use minikafka_client::{NewTopic, Persisted, ProduceError, Producer, Record};
+use minikafka_client::{ProduceError, Producer, Record};
 use minikafka_testing::{FaultKind, TestCluster};
 
 /// How long a test waits for one step. Only a hang reaches it.

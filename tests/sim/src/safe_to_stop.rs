@@ -1,7 +1,7 @@
 //! Asks the real rules of `safe-to-stop`, with what the simulated nodes report.
 
-use minikafka_explain::{AwaitedDirectories, ServiceDiagnostics};
 use minikafka_model::BrokerId;
+use minikafka_report::{AwaitedDirectories, ServiceDiagnostics};
 use minikafka_watch::{Metadata, StopQuery, partition_key, safe_to_stop};
 
 use crate::broker::Broker;
@@ -17,7 +17,7 @@ impl Cluster {
     pub(crate) fn check_safe_to_stop(&self, id: BrokerId) -> Checked {
         let Some((any_partition, _)) = self.image().partitions().next() else { return Ok(()) };
         let mut reports = reports::collect(self, any_partition);
-        for reported in reports.iter_mut().filter_map(|it| it.said.as_mut().ok()?.broker.as_mut()) {
+        for reported in reports.iter_mut().filter_map(|it| it.response.as_mut().ok()?.broker.as_mut()) {
             reported.service = self.broker(reported.id).map(|it| self.service(it)).unwrap_or_default();
         }
         let metadata = Metadata::summarize(None, self.image(), &NODE_CONFIG).unwrap_or_default();

@@ -10,10 +10,11 @@ use minikafka_client::{
 use minikafka_cluster::{
     Cluster, Exit, FAST_TIMERS, Launch, LaunchedCluster, Ports, Security, Shape, TokenEndpoint,
 };
-use minikafka_explain::{ClientActivity, ClientList};
+use minikafka_explain::ClientList;
 use minikafka_history::GroupOffsets;
 use minikafka_lab_engine::Lab;
 use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_report::ClientActivity;
 use minikafka_request_rules::LAB_CLIENT_ID;
 
 use crate::application::OAuth;

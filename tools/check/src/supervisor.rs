@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use minikafka_explain::ClientActivity;
+use minikafka_report::ClientActivity;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::sleep;
 

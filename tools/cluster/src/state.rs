@@ -96,13 +96,13 @@ impl NodeState {
         self.controller.as_ref().is_some_and(|controller| controller.active)
     }
 
-    /// The advertised hosts and ports of the registered brokers. Empty on an older node.
+    /// The advertised hosts and ports of the registered brokers.
     pub fn broker_addresses(&self) -> impl Iterator<Item = &(String, u16)> {
         let of_broker = self.broker.iter().flat_map(|it| &it.broker_addresses);
         of_broker.chain(self.controller.iter().flat_map(|it| &it.broker_addresses))
     }
 
-    /// The host at which this node reaches each node of its cluster. Empty on an older node.
+    /// The host at which this node reaches each node of its cluster.
     pub fn node_hosts(&self) -> BTreeMap<i32, String> {
         let of_broker = self.broker.as_ref().map(|it| it.node_hosts.clone());
         of_broker.or_else(|| self.controller.as_ref().map(|it| it.node_hosts.clone())).unwrap_or_default()

@@ -6,8 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use minikafka_explain::{Acks, Findings, PartitionQuery, Query, Stage, evaluate};
+use minikafka_explain::{Findings, Query, Stage, evaluate};
 use minikafka_model::ErrorCode;
+use minikafka_report::{Acks, PartitionQuery};
 use serde::Deserialize;
 
 use crate::diagnostics::{Brokers, query};

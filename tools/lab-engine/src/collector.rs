@@ -85,8 +85,8 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
 /// Rejects a report that is not from node `id`. After a change of addresses, another node may respond in its
 /// place.
 fn confirm_sender(id: i32, report: Report) -> Result<Report, String> {
-    let broker = report.roles.broker.as_ref().and_then(|it| it.id);
-    match broker.or_else(|| report.roles.controller.as_ref()?.id) {
+    let broker = report.roles.broker.as_ref().map(|it| it.id);
+    match broker.or_else(|| Some(report.roles.controller.as_ref()?.id)) {
         Some(found) if found != id => {
             Err(format!("node {found} responds at the address of node {id}; check DNS and --node"))
         }

@@ -13,11 +13,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use minikafka_client::{Admin, ClientBuilder, Connector};
-use minikafka_explain::PartitionQuery;
 use minikafka_lab::view::{Cluster, Severity, State as NodeState};
 use minikafka_lab::{ActionRecord, Observed, ObservedNode, ProducerConfig, View, Write, check};
 use minikafka_model::TraceId;
 use minikafka_node::Clock;
+use minikafka_report::PartitionQuery;
 use minikafka_request_rules::LAB_CLIENT_ID;
 use minikafka_watch::{MAX_WATCHED, partition_key};
 use parking_lot::{Mutex, MutexGuard};

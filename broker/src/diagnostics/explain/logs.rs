@@ -4,16 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{
-    CleanupSettings, CompactionSettings, DiskEvidence, LogEvidence, LogPosition, ReplicationThrottle,
-    Segments, WaitingWork,
-};
 use minikafka_log_manager::{TopicSettings, Waiting};
 use minikafka_metadata::ConfigResource;
 use minikafka_model::config::{Dynamic, Key, keys};
 use minikafka_model::{BrokerId, Offset, PartitionIndex, TopicPartition, WallMs};
+use minikafka_report::{
+    CleanupSettings, CompactionSettings, DiskEvidence, LedLogs, LedTopic, LogEvidence, LogPosition,
+    ReplicationThrottle, Segments, WaitingWork,
+};
 use minikafka_storage::LogOutline;
-use minikafka_watch::collect::queries::{LedLogs, LedTopic};
 
 use super::{Explainer, ms};
 use crate::partition::Partition;

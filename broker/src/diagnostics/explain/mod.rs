@@ -10,6 +10,7 @@
 //!   example because it waits for another broker's copy.
 //! - A *straggler* is a slow follower that its leader has held out of the ISR and that has not rejoined yet.
 
+mod commands;
 mod logs;
 mod release;
 mod service;
@@ -18,12 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{
-    AutoCreation, AwaitedDirectories, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics,
-    Elapsed, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node,
-    PartitionQuery, Query, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics,
-    TransactionDiagnostics,
-};
+use minikafka_explain::Query;
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::config::keys;
@@ -32,10 +28,17 @@ use minikafka_model::{
     TraceId,
 };
 use minikafka_node::{Action, Clock, DiagnosticQuery, IoKind, Shutdown, spawn_named};
-use minikafka_proto::{NodeConnections, Peer, decide_stop, describe_partition};
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
+use minikafka_report::{
+    AutoCreation, AwaitedDirectories, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics,
+    Elapsed, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node,
+    PartitionQuery, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics,
+    TransactionDiagnostics,
+};
+use minikafka_rpc::{NodeConnections, Peer};
 use minikafka_storage::{LogReader, ProducerVerdict};
-use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, collect, partition_key};
+use minikafka_watch::collect::describe_partition;
+use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, collect, decide_stop, partition_key};
 use serde_json::Value;
 
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
@@ -248,7 +251,7 @@ impl Explainer {
         let mut service = ServiceDiagnostics {
             registering: self.registered.get().is_none(),
             stopping: self.stopping.requested(),
-            incarnation: Some(self.registered.incarnation),
+            incarnation: self.registered.incarnation,
             ..ServiceDiagnostics::default()
         };
         if query.topic.is_empty() {

@@ -6,7 +6,7 @@
 use minikafka_explain::some_names;
 use minikafka_model::TopicPartition;
 use minikafka_replication::{Release, ReleaseScope};
-use minikafka_watch::release::ReleasedPartition;
+use minikafka_report::release::ReleasedPartition;
 
 use super::Explainer;
 

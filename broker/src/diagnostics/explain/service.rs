@@ -5,56 +5,38 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use minikafka_explain::{BrokerClients, Node, NodeDiagnostics};
 use minikafka_model::ErrorCode;
 use minikafka_model::group_progress::GroupReports;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
-use minikafka_proto::{
-    check_caller, identify, node_response, read_broker_query, read_query, read_trace, steps_response,
-};
 use minikafka_replication::ReleaseScope;
-use minikafka_watch::StopAnnouncement;
-use minikafka_watch::collect::encode;
-use minikafka_watch::collect::queries::{BrokerQuery, CoordinatedGroups, RelayedQuery};
+use minikafka_report::{
+    BrokerClients, BrokerQuery, CoordinatedGroups, Node, NodeDiagnostics, NodeQuery, NodeRequest,
+    PartitionQuery, encode,
+};
+use minikafka_rpc::witness::{
+    check_caller, identity_response, node_response, read_request, read_trace, steps_response,
+};
 use tonic::{Request, Response, Status};
 
 use super::Explainer;
 
 #[tonic::async_trait]
 impl Witness for Explainer {
-    /// Serves one query. The shape of its JSON determines the kind: a check of this node's identity, a query
-    /// to relay to another node, a [`BrokerQuery`], a broker's announcement of its stop, or a query about a
-    /// partition.
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
-        let request = request.get_ref();
-        let own_identity = self.security.brokers.identity();
-        if let Some(identity) =
-            identify(request, self.metadata.load().cluster(), Node::Broker(self.id), own_identity)
-        {
-            return Ok(Response::new(identity));
-        }
-        check_caller(&request.cluster_id, request.protocol_level, self.metadata.load().cluster())?;
-
-        if let Ok(relayed) = serde_json::from_str::<RelayedQuery>(&request.question) {
-            return self.connections(&self.metadata.image()).relay(relayed).await;
-        }
-
-        let explainer = self.clone();
-        let scheduler = &self.replicas.scheduler;
-        if let Some(query) = read_broker_query(request) {
-            return Ok(Response::new(FactsResponse { facts: explainer.answer(query).await? }));
-        }
-        if let Ok(StopAnnouncement { stopping_broker }) = serde_json::from_str(&request.question) {
-            let should_wait =
-                scheduler.isolate(async move { explainer.replicas.prepare_for_stop(stopping_broker) }).await;
-            return Ok(Response::new(FactsResponse { facts: should_wait.to_string() }));
-        }
-
-        let query = read_query(request)?;
-        let broker = scheduler.isolate(async move { Explainer::diagnostics(&explainer, &query) }).await;
-        let diagnostics = NodeDiagnostics { broker: Some(broker), controller: None };
-        Ok(Response::new(node_response(&diagnostics, &self.security)))
+        let image = self.metadata.image();
+        let response = match read_request(request.get_ref(), image.cluster())? {
+            NodeRequest::Identity => {
+                identity_response(image.cluster(), Node::Broker(self.id), self.security.brokers.identity())
+            }
+            NodeRequest::Relay(relayed) => self.connections(&image).relay(relayed).await?,
+            NodeRequest::Query(NodeQuery::State(query)) => self.clone().report_state(query).await,
+            NodeRequest::Query(NodeQuery::Broker(query)) => {
+                FactsResponse { facts: self.clone().answer(query).await? }
+            }
+            NodeRequest::Command(command) => self.clone().execute(command).await?,
+        };
+        Ok(Response::new(response))
     }
 
     /// Returns the steps of a traced write that this broker has recorded.
@@ -67,6 +49,15 @@ impl Witness for Explainer {
 }
 
 impl Explainer {
+    async fn report_state(self, query: PartitionQuery) -> FactsResponse {
+        let scheduler = Arc::clone(&self.replicas.scheduler);
+        let report = async move {
+            let broker = Some(Explainer::diagnostics(&self, &query));
+            node_response(&NodeDiagnostics { broker, controller: None }, &self.security)
+        };
+        scheduler.isolate(report).await
+    }
+
     /// Runs a query on a task or thread that may block on the disk, and returns the response as JSON.
     async fn answer(self, query: BrokerQuery) -> Result<String, Status> {
         let scheduler = Arc::clone(&self.replicas.scheduler);
@@ -87,14 +78,8 @@ impl Explainer {
             BrokerQuery::Logs { topics, with_segments } => {
                 self.scan(move |broker| encode(&broker.led_logs(topics.as_deref(), with_segments))).await
             }
-            // Reports which of these partitions wait for data that other brokers may have. With `releases`,
-            // their leaders stop waiting and go on without that data.
-            BrokerQuery::Waiting { partitions, releases } => {
-                self.metadata.until_led(&partitions).await;
-                let scope = if releases { ReleaseScope::Any } else { ReleaseScope::Nothing };
-                let named = BTreeSet::from_iter(partitions);
-                let is_named = move |topic: &str, partition| named.contains(&(topic.to_owned(), partition));
-                Ok(scheduler.isolate(async move { encode(&self.release(scope, is_named)) }).await)
+            BrokerQuery::Waiting { partitions, .. } => {
+                Ok(encode(&self.release_named(partitions, ReleaseScope::Nothing).await))
             }
             BrokerQuery::NextRecords(positions) => {
                 self.scan(move |broker| {

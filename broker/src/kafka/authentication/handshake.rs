@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use minikafka_explain::ClientRefusal;
 use minikafka_node::IdleTimeout;
+use minikafka_report::ClientRefusal;
 use minikafka_security::{Abandoned, HandshakeError, PatternError, SetupError, Stream, tls};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;

@@ -67,7 +67,7 @@ impl Authorize for diagnostics::DiagnosticRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
         // `release` makes partitions stop waiting for records that may be on lost data directories. It is the
         // only diagnostic query that changes anything, and needs the same permission as a leader election.
-        if self.route == minikafka_watch::release::ROUTE {
+        if self.route == minikafka_report::release::ROUTE {
             return Verdict::require(access.cluster(Alter), |response: &mut Self::Response, _| {
                 let text = "CLUSTER_AUTHORIZATION_FAILED: an election needs Alter on the cluster";
                 response.invalid = diagnostics::TaggedBytes(text.into());

@@ -7,11 +7,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::ClientRefusal;
 use minikafka_metadata::{Denial, Requester};
 use minikafka_model::Mono;
 use minikafka_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, quoted};
 use minikafka_node::Clock;
+use minikafka_report::ClientRefusal;
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
 

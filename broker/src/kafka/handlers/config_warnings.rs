@@ -1,9 +1,8 @@
 //! Logs warnings for accepted settings that are risky or have no effect. Kafka's responses have no field for
 //! warnings.
 
-use minikafka_explain::setting_risk;
 use minikafka_metadata::Image;
-use minikafka_model::config::{Scope, setting_warning};
+use minikafka_model::config::{Scope, setting_risk, setting_warning};
 
 use super::describe_configs::{BROKER, TOPIC};
 use crate::settings::THROTTLE_MARKER_PREFIX;

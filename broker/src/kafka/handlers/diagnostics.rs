@@ -69,7 +69,7 @@ fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result
         "group" => Ok((json(broker.coordinator(&param::<String>(params, "id")?)), Bytes::new())),
         "offsets" => Ok((json(log_queries::offsets(broker, params)?), Bytes::new())),
         "log" => log_queries::read(broker, params).map(|(page, records)| (json(page), records)),
-        minikafka_watch::release::ROUTE => Ok((json(release::release(broker, params)?), Bytes::new())),
+        minikafka_report::release::ROUTE => Ok((json(release::release(broker, params)?), Bytes::new())),
         other => Err(format!(
             "unknown route '{other}'; expected explain, trace, clients, safe-to-stop, versions, group, \
              offsets, log or release"

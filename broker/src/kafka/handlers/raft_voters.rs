@@ -78,7 +78,6 @@ impl Change {
             let message = "a voter needs its node id, and a directory id that is not zero";
             return Some((ErrorCode::InvalidRequest, message.to_owned()));
         }
-        // The active controller may run an older release that does not know the command.
         if !image.voter_changes_enabled() {
             let verb = if self.remove { "removing" } else { "adding" };
             let message =

@@ -1,10 +1,10 @@
 //! The `release` diagnostic query (see `diagnostics.rs`). If the replicas of a partition have come back on
 //! new data directories, the partition waits for the previous directories, which may hold records that no
 //! replica has now. With this query, the operator lets the partition continue without those directories. See
-//! [`minikafka_watch::release`].
+//! [`minikafka_report::release`].
 
 use minikafka_replication::ReleaseScope;
-use minikafka_watch::release::ReleasedPartition;
+use minikafka_report::release::ReleasedPartition;
 
 use super::query_params::{Params, param};
 use crate::diagnostics::explain::Explainer;

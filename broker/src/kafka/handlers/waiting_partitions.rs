@@ -12,12 +12,10 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use minikafka_explain::Node;
 use minikafka_metadata::{Image, PartitionState, Recovery};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
-use minikafka_watch::collect::queries::BrokerQuery;
-use minikafka_watch::collect::{encode, query_node};
-use minikafka_watch::release::ReleasedPartition;
+use minikafka_report::release::ReleasedPartition;
+use minikafka_report::{BrokerQuery, Node, encode, query_node};
 
 use super::outcome::ApiError;
 use crate::diagnostics::explain::Explainer;

@@ -10,18 +10,19 @@ mod text;
 use std::time::Duration;
 
 use minikafka_command::{
-    Brokers, Declined, Kind, Observation, Outcome, Output, Progress, errln, parse_query, print_line, run,
-    uses_only_the_protocol,
+    Brokers, Declined, Failure, Kind, Observation, Outcome, Output, Progress, errln, parse_query, print_line,
+    run, uses_only_the_protocol,
 };
-use minikafka_explain::{Cause, Complaint, Findings, Node, Subject};
+use minikafka_explain::{Cause, Complaint, Findings, Subject};
+use minikafka_report::Node;
+use question::Question;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use text::Answer;
 
 use super::diagnostics::{self, Reply};
 use crate::args::Explain;
 use crate::near_names::nearest_topic;
-use question::Question;
-use text::Answer;
 
 /// How long a watch runs before it prints its first progress line.
 const FIRST_PROGRESS: Duration = Duration::from_secs(1);
@@ -69,10 +70,13 @@ fn print_node_response(question: &Question<'_>, response: Value, brokers: Option
     if args.watch.is_some() {
         errln!("note: --watch has no effect here, because minikafka nodes keep their own history");
     }
-    // A node of a release before 0.5.0 has no findings.
-    let mut findings = Findings::deserialize(&response).ok();
-    if let Some((findings, brokers)) = findings.as_mut().zip(brokers) {
-        check_advertised_addresses(findings, &brokers, &Answer::deserialize(&response).unwrap_or_default())?;
+    let mut findings = read_findings(&response)?;
+    if let Some(brokers) = brokers {
+        check_advertised_addresses(
+            &mut findings,
+            &brokers,
+            &Answer::deserialize(&response).unwrap_or_default(),
+        )?;
     }
     let is_unknown = response["cause"] == json!(Cause::Unknown);
     print(question, response, findings)?;
@@ -103,13 +107,13 @@ fn diagnose_through_protocol(question: &Question<'_>, brokers: &Brokers) -> Outc
     let symptom = question.complaint.as_ref().map(Complaint::symptom);
     let Observation { response, nearest_topic, failure } =
         run(brokers.observe_symptom(&query, symptom, question.args.watch, &mut show_progress))?;
-    let findings = Findings::deserialize(&response).ok();
+    let findings = read_findings(&response)?;
 
     // The brokers stopped responding during the watch. The last sample may show why.
     if let Some(failure) = failure {
         if question.args.output == Output::Table {
             let answer = Answer::deserialize(&response).unwrap_or_default();
-            print_line(&answer.last_sample_text(findings.as_ref()))?;
+            print_line(&answer.last_sample_text(&findings))?;
         }
         return Err(failure);
     }
@@ -119,18 +123,16 @@ fn diagnose_through_protocol(question: &Question<'_>, brokers: &Brokers) -> Outc
 }
 
 /// Orders the findings for the question, and prints them with the response as text or JSON.
-fn print(question: &Question<'_>, mut response: Value, mut findings: Option<Findings>) -> Outcome {
-    if let Some(findings) = &mut findings {
-        findings.arrange(&question.subject);
-        if let Some(complaint) = &question.complaint {
-            let cause = if question.subject == Subject::Cluster { None } else { response["cause"].as_str() };
-            complaint.select(findings, cause);
-        }
+fn print(question: &Question<'_>, mut response: Value, mut findings: Findings) -> Outcome {
+    findings.arrange(&question.subject);
+    if let Some(complaint) = &question.complaint {
+        let cause = if question.subject == Subject::Cluster { None } else { response["cause"].as_str() };
+        complaint.select(&mut findings, cause);
     }
 
     if question.args.output == Output::Table {
         let answer = Answer::deserialize(&response).unwrap_or_default();
-        print_line(&answer.to_text(findings.as_ref(), question.complaint.as_ref(), question.args.verbose))?;
+        print_line(&answer.to_text(&findings, question.complaint.as_ref(), question.args.verbose))?;
         return Ok(());
     }
 
@@ -139,11 +141,18 @@ fn print(question: &Question<'_>, mut response: Value, mut findings: Option<Find
             fields.extend(arranged);
         }
         if question.args.symptom.is_some() {
-            fields.insert("symptom".to_owned(), json!(question.symptom_report(findings.as_ref())));
+            fields.insert("symptom".to_owned(), json!(question.symptom_report(&findings)));
         }
     }
     print_line(&response.to_string())?;
     Ok(())
+}
+
+fn read_findings(response: &Value) -> Outcome<Findings> {
+    Findings::deserialize(response).map_err(|error| {
+        Failure::error(format!("the node's answer cannot be read: {error}"))
+            .hint("use the command of the node's own release; `minikafka cluster info` shows it")
+    })
 }
 
 fn suggest_topic(topic: Option<String>) {

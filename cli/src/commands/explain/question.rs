@@ -76,11 +76,11 @@ impl Question<'_> {
         params.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
-    pub(super) fn symptom_report(&self, findings: Option<&Findings>) -> SymptomReport {
+    pub(super) fn symptom_report(&self, findings: &Findings) -> SymptomReport {
         let symptom = self.complaint.as_ref().map(Complaint::symptom);
         SymptomReport {
             word: symptom.map(|symptom| symptom.word),
-            confirmed: self.complaint.as_ref().zip(findings).is_some_and(|(complaint, findings)| {
+            confirmed: self.complaint.as_ref().is_some_and(|complaint| {
                 findings.findings.iter().any(|finding| complaint.is_confirmed_by(finding))
             }),
             usual_causes: symptom.map_or(&[], |symptom| symptom.suspects),

@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_command::printable;
 use minikafka_explain::{
-    Complaint, Elapsed, EvidenceKind, Finding, Findings, Incident, NotChecked, Remark, Severity, Stage,
-    Symptom,
+    Complaint, EvidenceKind, Finding, Findings, Incident, NotChecked, Remark, Severity, Stage, Symptom,
 };
 use minikafka_model::ErrorCode;
+use minikafka_report::Elapsed;
 use serde::Deserialize;
 
 /// The most findings in a section of the verbose form. The JSON output is not cut to this length.
@@ -97,26 +97,14 @@ impl Answer {
         self.sources.iter().any(|source| source.node == node && source.age_ms.is_some())
     }
 
-    /// Formats the whole answer. `findings` is `None` for the response of an older node.
+    /// Formats the whole answer.
     pub(super) fn to_text(
         &self,
-        findings: Option<&Findings>,
+        findings: &Findings,
         complaint: Option<&Complaint>,
         is_verbose: bool,
     ) -> String {
         let mut page = Page::default();
-        let Some(findings) = findings else {
-            if let Some(complaint) = complaint {
-                write_usual_causes(&mut page, complaint.symptom(), None);
-            }
-            self.write_verdict(&mut page);
-            self.write_client_errors(&mut page);
-            let others = self.problems.iter().filter(|problem| !self.text.contains(&problem.text));
-            page.section("Problems", others.map(|problem| problem.text.clone()));
-            self.write_details(&mut page);
-            return page.0.join("\n");
-        };
-
         self.write_opening(&mut page, findings, complaint);
         if is_verbose {
             self.write_client_errors(&mut page);
@@ -129,11 +117,11 @@ impl Answer {
     }
 
     /// Formats the last sample of a watch during which all brokers stopped responding.
-    pub(super) fn last_sample_text(&self, findings: Option<&Findings>) -> String {
+    pub(super) fn last_sample_text(&self, findings: &Findings) -> String {
         let mut page = Page::default();
         page.line(&format!("No broker responds any more. At the last sample: {}", self.text));
 
-        let problems = findings.iter().flat_map(|findings| findings.problems());
+        let problems = findings.problems();
         let problems = Vec::from_iter(problems.filter(|problem| !page.contains(&problem.seen)));
         page.section("Problems until then", list_causes(&problems, &[], 0));
         page.0.join("\n")
@@ -145,11 +133,6 @@ impl Answer {
         page.section("Details", self.details.iter().cloned());
         page.section("Related commands", self.commands.iter().cloned());
         page.section("Sources", self.sources.iter().map(Source::describe));
-    }
-
-    fn write_verdict(&self, page: &mut Page) {
-        page.line(&self.text);
-        self.write_error(page);
     }
 
     fn write_error(&self, page: &mut Page) {
@@ -472,9 +455,12 @@ mod tests {
     use super::*;
 
     fn to_text(response: &Value) -> String {
-        let mut findings = Findings::deserialize(response).ok();
-        findings.iter_mut().for_each(|findings| findings.arrange(&minikafka_explain::Subject::Cluster));
-        Answer::deserialize(response).expect("an answer").to_text(findings.as_ref(), None, false)
+        // The fields of the findings that a test leaves out are empty.
+        let mut complete = json!(Findings::default());
+        complete.as_object_mut().expect("an object").extend(response.as_object().expect("an object").clone());
+        let mut findings = Findings::deserialize(&complete).expect("findings");
+        findings.arrange(&minikafka_explain::Subject::Cluster);
+        Answer::deserialize(response).expect("an answer").to_text(&findings, None, false)
     }
 
     #[test]
@@ -495,31 +481,10 @@ mod tests {
     }
 
     #[test]
-    fn the_prediction_of_an_older_node_is_formatted() {
-        let response = json!({
-            "text": "No.",
-            "code": 19,
-            "error": "NOT_ENOUGH_REPLICAS",
-            "clients": [["Java", "Expiring"]],
-            "details": [],
-            "facts": [
-                {"node": "broker 1", "age_ms": 3},
-                {"node": "broker 2", "age_ms": null, "silent_because": "dead"}
-            ]
-        });
-        assert_eq!(
-            to_text(&response),
-            "No.\nThe response is error 19, NOT_ENOUGH_REPLICAS.\n\n\
-             Your client will print\n  Java: Expiring\n\n\
-             Sources\n  broker 1, 3 ms old\n  broker 2 did not respond: dead"
-        );
-    }
-
-    #[test]
     fn a_problem_of_a_later_release_replaces_a_reassuring_verdict() {
         let finding = json!({
             "code": "new", "severity": "problem", "step": "new", "summary": "Bad", "seen": "Seen.", "effect": "Effect.",
-            "fix": "Do.", "command": "run", "partitions": 0, "zh": {"summary": "", "fix": ""}
+            "fix": "Do.", "command": "run", "partitions": 0, "zh": {"summary": "", "seen": "", "effect": "", "fix": ""}
         });
         let response = json!({
             "cause": "nothing",
@@ -527,7 +492,8 @@ mod tests {
             "findings": [finding],
             "omitted_findings": 0,
             "checked": ["write"],
-            "not_checked": [{"evidence": "groups", "steps": ["be_assigned", "be_consumed"], "reason": "it loads"}]
+            "not_checked": [{"evidence": "groups", "steps": ["be_assigned", "be_consumed"], "reason": "it loads",
+                "inherent": false}]
         });
         assert_eq!(
             to_text(&response),

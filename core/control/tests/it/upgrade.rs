@@ -1,10 +1,9 @@
 //! When `minikafka.version` may be finalized, and what waits for it.
 
 use minikafka_control::{
-    AlterClientQuotas, Command, Control, ControlConfig, Faults, FeatureUpdate, Heartbeat, QuotaAlteration,
-    Refusal, RegisterBroker, Response, UpdateFeatures, UpgradeType,
+    Command, Control, ControlConfig, Faults, FeatureUpdate, Heartbeat, Refusal, RegisterBroker, Response,
+    UpdateFeatures, UpgradeType,
 };
-use minikafka_metadata::quota::QuotaValue;
 use minikafka_metadata::{Image, MAX_LEVEL, MINIKAFKA_VERSION};
 use minikafka_model::{BrokerId, ControllerId, ErrorCode};
 
@@ -134,23 +133,4 @@ fn automatic_finalizing_is_optional_and_waits_for_every_node() {
     heartbeat(&mut world, MAX_LEVEL).unwrap();
     world.tick();
     assert_eq!(world.image.level(), MAX_LEVEL);
-}
-
-#[test]
-fn the_first_quota_waits_until_every_node_is_known_to_read_it() {
-    let set = |world: &mut World, voter_level, value: Option<f64>| {
-        world.control.set_voter_level(VOTER, voter_level);
-        let ops = vec![("producer_byte_rate".to_owned(), value.map(QuotaValue))];
-        let entries = vec![QuotaAlteration { entity: vec![("user".to_owned(), None)], ops }];
-        let command = Command::AlterClientQuotas(AlterClientQuotas { entries, validate_only: false });
-        run(world, command).map_err(|refusal| refusal.code)
-    };
-    let mut world = upgraded();
-    assert_eq!(set(&mut world, Some(0), Some(1.0)), Err(ErrorCode::UnsupportedVersion));
-    assert_eq!(set(&mut world, Some(0), None), Ok(()), "nothing is written");
-    assert_eq!(set(&mut world, Some(MAX_LEVEL), Some(1.0)), Ok(()));
-    assert_eq!(set(&mut world, Some(0), Some(2.0)), Ok(()), "every node has read the first");
-    assert_eq!(set(&mut world, Some(MAX_LEVEL), None), Ok(()));
-    finalize(&mut world).unwrap();
-    assert_eq!(set(&mut world, None, Some(1.0)), Ok(()));
 }

@@ -18,6 +18,7 @@ mod layers;
 mod listeners;
 mod minikafka_keys;
 mod resolved;
+mod risks;
 mod security;
 mod source;
 mod syntax;
@@ -37,15 +38,15 @@ pub use key::{BadValue, Check, KeyDef, Kind, Update};
 pub use layers::{Given, Problem, Resolution, nearest_key, resolve};
 pub use listeners::{Listener, Roles, Voter};
 pub use resolved::{Dynamic, Resolved, Value};
+pub use risks::{quorum_risk, setting_risk};
 pub use security::SecurityProtocol;
 pub use source::{Note, Source};
 pub use syntax::{
     check_pem_value, is_key_like, log_dirs_value, misspelled_key, split_address, split_log_dirs,
 };
+use table::{Row, find_row};
 pub use topic::{ConfigSource, Synonym, TopicRefusal, TopicValue, check_topic};
 pub use typed_key::{Key, List, Setting, Text, TopicKey};
-
-use table::{Row, find_row};
 
 /// Returns the broker and controller keys: Kafka's, then minikafka's, each sorted by name.
 pub fn broker_keys() -> impl Iterator<Item = &'static KeyDef> {

@@ -107,6 +107,6 @@ impl<R> Engine<R> {
             }
             Error::NoMajority { .. } => ErrorCode::InvalidRequest,
         };
-        Err(CommandError { code, message: error.to_string() })
+        Err(CommandError { code, message: error.to_string(), not_executed: false })
     }
 }

@@ -16,7 +16,7 @@ fn workload(cluster: &mut Cluster) -> Vec<i32> {
             // Node 0 wins every election in which it takes part.
             let delay = 50 + 150 * node as u64;
             let span = Span::millis(delay, delay);
-            cluster.config.timers = Timers { hurry: span, ..Timers::SHORT };
+            cluster.config.timers = Timers { backoff: span, ..Timers::SHORT };
             let failure = cluster.start(node).err().filter(|error| !error.is_resource_exhaustion());
             cluster.failures.extend(failure);
         }

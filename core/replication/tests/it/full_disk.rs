@@ -88,7 +88,7 @@ impl Follower {
             FetchResponse::Data { records, high_watermark: log_end, log_start }
         };
         let next = self.replica.fetched(NOW, Fetched { generation: fetch.generation, answer: response }, out);
-        if let Next::AskBounds { generation, .. } = next {
+        if let Next::RequestBounds { generation, .. } = next {
             self.replica.leader_bounds(NOW, generation, Ok(LeaderBounds { log_start, log_end }), out);
         }
         if out.iter().any(|effect| matches!(effect, Effect::WriteEpochs { .. })) {
@@ -209,5 +209,5 @@ fn the_fetcher_of_another_leader_does_not_invalidate_a_fetch() {
     assert_eq!(replica.restart_fetch_from(BrokerId(3)), None);
     let answer =
         FetchResponse::Data { records: vec![batch(20)], high_watermark: Offset(30), log_start: Offset(0) };
-    assert!(matches!(replica.fetched(NOW, Fetched { generation, answer }, &mut Vec::new()), Next::Ask(_)));
+    assert!(matches!(replica.fetched(NOW, Fetched { generation, answer }, &mut Vec::new()), Next::Fetch(_)));
 }

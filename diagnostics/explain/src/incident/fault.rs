@@ -7,15 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::BrokerId;
+use minikafka_report::Node;
 
-use super::examined::ExaminedPartition;
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject};
+use crate::evidence::Evidence;
+use crate::examined::ExaminedPartition;
 use crate::explanation::{Cause, Problem};
 use crate::finding::{Observation, Origin};
 use crate::problems::on_broker;
-use crate::report::Node;
 use crate::stage::Stage;
+use crate::subject::Subject;
 
 /// One thing that is broken, with all nodes that it involves.
 #[derive(Debug)]
@@ -150,8 +151,21 @@ fn reported_problems(evidence: &Evidence) -> Vec<Fault> {
     by_code.into_iter().map(fault).collect()
 }
 
+impl Evidence {
+    /// Copies to `problems` the faults that show only in the examination of a partition, such as a cut link
+    /// between a follower and its leader.
+    pub fn add_problems_of_partitions(&mut self) {
+        let problems = self.examined.iter().flat_map(|partition| &partition.problems);
+        for problem in problems.filter(|problem| problem.cause != Cause::FollowerSilent) {
+            if self.problems.iter().all(|known| are_independent(known, problem)) {
+                self.problems.push(problem.clone());
+            }
+        }
+    }
+}
+
 /// Whether neither problem can follow from the other.
-pub(crate) fn are_independent(one: &Problem, other: &Problem) -> bool {
+fn are_independent(one: &Problem, other: &Problem) -> bool {
     let codes = Code::of(one.cause).zip(Code::of(other.cause));
     one.node != other.node || codes.is_some_and(|(one, other)| are_unrelated(one, other))
 }

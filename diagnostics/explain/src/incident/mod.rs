@@ -4,27 +4,24 @@
 //! replicas that are out of sync. An [`Incident`] presents them together: the cause with all of its nodes,
 //! what now happens to writes and groups, the setting that made it fatal, and the fix.
 //!
-//! `survey.rs` has the state of the nodes, and `examined.rs` that of a few representative partitions.
+//! `survey.rs` has the state of the nodes, and `examined.rs` that of the partitions that `sample.rs` picks.
 //! `fault.rs` finds the faults in them, and `story.rs` writes the text. This file decides which faults and
 //! findings belong together. It works on [`Observation`]s, which are findings before the catalog's texts are
 //! added.
 
-mod examined;
 mod fault;
+mod sample;
 mod story;
-mod survey;
 
+use fault::Fault;
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
-use serde::{Deserialize, Serialize};
+pub use sample::partitions_to_examine;
 
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject};
-use crate::finding::{Observation, Origin, Severity};
-use fault::Fault;
-
-pub use examined::{ExaminedPartition, examine, partitions_to_examine};
-pub(crate) use fault::are_independent;
-pub use survey::{RegisteredBroker, Survey};
+use crate::evidence::Evidence;
+use crate::examined::ExaminedPartition;
+use crate::finding::{Incident, Observation, Origin, Severity};
+use crate::subject::Subject;
 
 /// The findings that can be consequences of a fault in a broker that has one of the partition's replicas.
 const EFFECTS: [Code; 21] = [
@@ -50,22 +47,6 @@ const EFFECTS: [Code; 21] = [
     Code::OffsetNotMoving,
     Code::CoordinatorLoading,
 ];
-
-/// The faults that hit one partition together, and their consequences.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Incident {
-    /// What is broken, with all of its nodes.
-    pub cause: String,
-    /// What now happens to writes, then to groups, transactions and reassignments.
-    pub effects: Vec<String>,
-    /// The settings without which the cluster would have tolerated the fault.
-    pub settings: Vec<String>,
-    pub fix: String,
-    pub command: Option<String>,
-    /// Whether writes or offset commits fail.
-    pub stops_writes: bool,
-}
 
 /// Returns the incidents, the worst first, and links the observations to them.
 pub(crate) fn describe_incidents(evidence: &Evidence, observations: &mut [Observation]) -> Vec<Incident> {

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::BrokerId;
 use minikafka_model::acl::quoted;
+use minikafka_report::Node;
 
-use super::Incident;
-use super::examined::{ExaminedPartition, Writer};
 use super::fault::{Fault, Kind};
-use super::survey::Survey;
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Partition, Product, Subject};
+use crate::evidence::Evidence;
+use crate::examined::{ExaminedPartition, Writer};
 use crate::explanation::{Cause, Outcome, Problem};
-use crate::finding::Observation;
-use crate::report::Node;
-use crate::rules::same_for_rest;
-use crate::text::capitalized;
+use crate::finding::{Incident, Observation};
+use crate::partition_evidence::Partition;
+use crate::subject::{Product, Subject};
+use crate::survey::Survey;
+use crate::text::{capitalized, same_for_rest};
 use crate::view::{plural_names, some_names};
 
 /// The most nodes whose own reports are quoted for one fault.

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use minikafka_model::group::{CoordinatorState, CoordinatorStatus, OFFSETS_TOPIC};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, WallMs};
+use minikafka_report::{Acks, CoordinatorDiagnostics, Elapsed, PartitionQuery};
 use serde::Serialize;
 
 use super::assessment::{Assessment, BrokerState};
@@ -19,16 +20,16 @@ use super::cluster::{GroupLookup, ObservedCluster, TransactionalIds};
 use super::partitions::ObservedPartition;
 use super::quorum::QuorumState;
 use super::reports::Reports;
-use crate::evidence::{AddressFailure, Evidence, Product, Subject, SubjectVerdict};
+use crate::evidence::{AddressFailure, Evidence, SubjectVerdict};
 use crate::explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Verdict};
 use crate::finding::{Findings, Remark};
-use crate::group::{CoordinatorDiagnostics, group_diagnosis};
+use crate::group::group_diagnosis;
 use crate::incident::partitions_to_examine;
 use crate::problems::on_broker;
-use crate::query::{Acks, PartitionQuery, Query};
+use crate::query::Query;
 use crate::response::Response;
 use crate::rules::evaluate;
-use crate::time::Elapsed;
+use crate::subject::{Product, Subject};
 use crate::view::{ClusterView, some_names};
 use crate::worst_partition::severity;
 
@@ -102,7 +103,7 @@ impl Assessment<'_> {
     fn write_response(&self, query: &PartitionQuery, mut evidence: Evidence) -> Response<Explanation> {
         let reports = self.reports(self.worst_partition(query).unwrap_or_else(|| query.clone()));
         let index = reports.query.partition;
-        let mut diagnosis = Explanation { facts: self.sources(), ..self.explain_write(&reports) };
+        let mut diagnosis = Explanation { sources: self.sources(), ..self.explain_write(&reports) };
         diagnosis.details.extend(evidence.describe_partitions(&query.topic));
         diagnosis.details.push(self.describe_sampling());
 
@@ -424,7 +425,7 @@ impl Assessment<'_> {
         {
             diagnosis.text += &format!(" A commit to {} was not checked: {doubt}.", view.label());
         }
-        diagnosis.facts = self.sources();
+        diagnosis.sources = self.sources();
         diagnosis.details.push(self.describe_sampling());
 
         let problems = self.problems(&reports);
@@ -476,7 +477,7 @@ impl Assessment<'_> {
         let (cause, text) = worst.unwrap_or_else(|| self.verdict_without_faults());
 
         let diagnosis =
-            Diagnosis { cause, text, details: vec![self.describe_sampling()], facts: self.sources() };
+            Diagnosis { cause, text, details: vec![self.describe_sampling()], sources: self.sources() };
         Response { diagnosis, partition: None, problems, read_committed: None, findings: Some(findings) }
     }
 

@@ -9,15 +9,16 @@ use std::fmt;
 
 use minikafka_model::BrokerId;
 use minikafka_model::group::GroupState;
+use minikafka_report::ms_between;
 
 use super::brokers::{NoConnection, ObservedBroker};
 use super::cluster::{GroupLookup, ObservedCluster};
 use super::groups::ObservedGroup;
 use super::partitions::{LAGGING_MS, ObservedPartition};
 use super::quorum::QuorumState;
-use crate::evidence::{AddressFailure, Subject};
+use crate::evidence::AddressFailure;
 use crate::silence::MAX_OVERDUE_MS;
-use crate::time::ms_between;
+use crate::subject::Subject;
 
 /// How long the controllers must be silent before sampling stops. Even a slow election ends within this time.
 const SETTLED_SILENCE_MS: u64 = 8000;

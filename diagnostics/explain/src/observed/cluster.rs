@@ -8,13 +8,14 @@ use std::str::FromStr;
 
 use minikafka_model::group::{GroupState, OFFSETS_TOPIC, coordinator_partition};
 use minikafka_model::{BrokerId, ErrorCode, Mono};
+use minikafka_report::LogPosition;
 
 use super::brokers::ObservedBroker;
 use super::configs::{Configs, UNKNOWN};
 use super::groups::{GroupSample, ObservedGroup};
 use super::partitions::{ObservedPartition, ObservedTopic};
 use super::quorum::ObservedQuorum;
-use crate::evidence::{EvidenceKind, LogPosition, Product, Subject};
+use crate::subject::{EvidenceKind, Product, Subject};
 
 /// The most partitions whose offsets are sampled.
 pub(super) const MAX_WATCHED_PARTITIONS: usize = 20_000;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use minikafka_model::BrokerId;
-
-use crate::log_evidence::{CleanupSettings, CompactionSettings};
+use minikafka_report::{CleanupSettings, CompactionSettings};
 
 /// The settings to request for each topic.
 pub const TOPIC_KEYS: &[&str] = &[

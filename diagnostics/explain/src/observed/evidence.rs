@@ -9,19 +9,17 @@ use minikafka_model::ErrorCode;
 use minikafka_model::acl::quoted;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::group_progress::GroupProgress;
+use minikafka_report::{Elapsed, LogEvidence, LogPosition, ms_between};
 
 use super::assessment::{Assessment, BrokerState, OpenQuestion, open_question};
 use super::cluster::{MAX_WATCHED_PARTITIONS, ObservedCluster};
 use super::groups::ObservedGroup;
 use super::partitions::{ObservedPartition, ObservedTopic};
 use super::quorum::QuorumState;
-use crate::evidence::{
-    AddressFailure, AdvertisedAddress, Evidence, EvidenceKind, LogPosition, PartitionEvidence, Subject,
-    TopicEvidence, Watch,
-};
-use crate::log_evidence::LogEvidence;
+use crate::evidence::{AddressFailure, AdvertisedAddress, Evidence, Watch};
+use crate::partition_evidence::{PartitionEvidence, TopicEvidence};
 use crate::rules::positions_to_read;
-use crate::time::{Elapsed, ms_between};
+use crate::subject::{EvidenceKind, Subject};
 use crate::view::some_names;
 
 /// The committed offsets at which a collector should look for a record, the most important first.

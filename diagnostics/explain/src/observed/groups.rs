@@ -7,8 +7,7 @@ use minikafka_model::group::{
 };
 use minikafka_model::group_progress::{Commit, CommitHistory, GroupProgress, Position, TopicPositions};
 use minikafka_model::{BrokerId, Mono, WallMs};
-
-use crate::time::ms_between;
+use minikafka_report::ms_between;
 
 /// The most membership changes that are kept for a group.
 const MAX_CHANGES: usize = 32;

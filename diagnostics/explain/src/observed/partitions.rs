@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::{BrokerId, ErrorCode, Mono};
+use minikafka_report::{RecordAges, ms_between};
 
 use super::configs::{Configs, UNKNOWN};
-use crate::log_evidence::RecordAges;
 use crate::log_history::{LogHistory, LogOffsets};
 use crate::stability::Stability;
-use crate::time::ms_between;
 
 /// A follower that has lacked a record for this long does not keep up. The margin allows for a new follower,
 /// which may back off for a second.

@@ -9,7 +9,8 @@ use serde::Deserialize;
 use super::cluster::ObservedCluster;
 use super::configs::Configs;
 use super::partitions::{ObservedPartition, ObservedTopic, PartitionMetadata};
-use crate::evidence::{Evidence, EvidenceKind, Product, Subject};
+use crate::evidence::Evidence;
+use crate::subject::{EvidenceKind, Product, Subject};
 
 /// The topic setting with which Confluent Server places replicas and observers.
 const PLACEMENT: &str = "confluent.placement.constraints";

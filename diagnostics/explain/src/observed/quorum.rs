@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::Mono;
+use minikafka_report::ms_between;
 
 use crate::silence::MAX_OVERDUE_MS;
-use crate::time::ms_between;
 
 /// The controllers count as silent only after this long, because an election takes two to four seconds.
 const MIN_SILENCE_MS: u64 = 5000;

@@ -5,19 +5,16 @@ use std::collections::BTreeMap;
 
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
+use minikafka_report::{
+    AutoCreation, BrokerDiagnostics, BrokerLiveness, Elapsed, FollowerDiagnostics, Limits, Node,
+    NodeDiagnostics, NodeReport, PartitionDiagnostics, PartitionQuery, ReplicaDiagnostics,
+    ReplicationThrottle, Role, ServiceDiagnostics, StreamPace,
+};
 
 use super::assessment::{Assessment, BrokerState};
-
 use super::partitions::ObservedPartition;
 use super::quorum::QuorumState;
-use crate::catch_up::ReplicationThrottle;
 use crate::explanation::Source;
-use crate::query::PartitionQuery;
-use crate::report::{
-    AutoCreation, BrokerDiagnostics, BrokerLiveness, FollowerDiagnostics, Limits, Node, NodeDiagnostics,
-    NodeReport, PartitionDiagnostics, ReplicaDiagnostics, Role, ServiceDiagnostics, StreamPace,
-};
-use crate::time::Elapsed;
 use crate::view::{ClientView, ClusterView};
 
 /// Kafka's defaults of `broker.session.timeout.ms`, `zookeeper.session.timeout.ms` and
@@ -43,15 +40,15 @@ impl Assessment<'_> {
     /// Derives the nodes' reports on the queried partition. Every broker that is not known to be down gets a
     /// report, so that no check takes it for dead.
     pub(super) fn reports(&self, query: PartitionQuery) -> Reports {
-        let report = |node, said| NodeReport { node, age_ms: 0, said, address_faults: Vec::new() };
+        let report = |node, response| NodeReport { node, age_ms: 0, response, address_faults: Vec::new() };
         let mut nodes = Vec::new();
         for (id, state) in &self.brokers {
-            let said = if state.is_down() {
+            let response = if state.is_down() {
                 Err(self.why_silent(*id))
             } else {
                 Ok(NodeDiagnostics { broker: Some(self.broker(*id, &query)), controller: None })
             };
-            nodes.push(report(Node::Broker(*id), said));
+            nodes.push(report(Node::Broker(*id), response));
         }
         let quorum = &self.cluster.quorum;
         for id in quorum.voters().filter(|id| quorum.misses(*id)) {

@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 
 use minikafka_model::group::{GroupState, OFFSETS_TOPIC, Rebalance, RebalanceCause};
 use minikafka_model::group_progress::{GroupProgress, GroupRefusal, GroupRefusalKind};
+use minikafka_report::Elapsed;
 
 use super::{counted, severity_after};
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject, Watch};
+use crate::evidence::{Evidence, Watch};
 use crate::explanation::Cause;
 use crate::finding::{Observation, Severity};
 use crate::group::{change_text, change_text_zh, member_text, member_text_zh, membership, rebalance_wait};
+use crate::subject::Subject;
 use crate::text::{Text, some_names_zh};
-use crate::time::Elapsed;
 use crate::view::some_names;
 
 /// A shorter rebalance is normal. The initial delay and a heartbeat interval fit in this time.

@@ -2,11 +2,11 @@
 //! the log's segments are unknown, as they are to a Kafka client. `delete.rs` gives more exact reasons when a
 //! leader has reported its segments.
 
+use minikafka_report::{CleanupSettings, CompactionSettings, Elapsed, LogEvidence};
+
 use super::{size, size_zh};
-use crate::evidence::Partition;
-use crate::log_evidence::{CleanupSettings, CompactionSettings, LogEvidence};
+use crate::partition_evidence::Partition;
 use crate::text::Text;
-use crate::time::Elapsed;
 
 /// Names the two limits at which the active segment closes.
 fn when_active_closes(settings: &CleanupSettings) -> String {

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use minikafka_model::acl::quoted;
+use minikafka_report::{ClientRefusal, Elapsed, RefusedClient};
 
 use super::{counted, severity_after};
 use crate::catalog::Code;
-use crate::evidence::{AddressFailure, AdvertisedAddress, ClientRefusal, Evidence, RefusedClient, Subject};
+use crate::evidence::{AddressFailure, AdvertisedAddress, Evidence};
 use crate::finding::{Observation, Severity};
+use crate::subject::Subject;
 use crate::text::{Text, some_names_zh};
-use crate::time::Elapsed;
 use crate::view::some_names;
 
 /// The most refused clients, or failed addresses, that an answer describes for each code.

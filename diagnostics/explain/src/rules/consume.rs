@@ -15,18 +15,19 @@ use std::collections::BTreeSet;
 use minikafka_model::acl::quoted;
 use minikafka_model::group::GroupState;
 use minikafka_model::group_progress::{CommitHistory, GroupProgress, Position};
+use minikafka_report::{Elapsed, LogEvidence, LogPosition};
 
 use super::assign::{label, label_zh};
+use super::counted;
 use super::write::dominant_partition;
-use super::{counted, same_for_rest};
 use crate::catalog::Code;
-use crate::evidence::{Evidence, LogPosition, Partition, Subject, Watch};
+use crate::evidence::{Evidence, Watch};
 use crate::explanation::Cause;
 use crate::finding::{Observation, Severity};
 use crate::group::{member_text, member_text_zh};
-use crate::log_evidence::LogEvidence;
-use crate::text::Text;
-use crate::time::Elapsed;
+use crate::partition_evidence::Partition;
+use crate::subject::Subject;
+use crate::text::{Text, same_for_rest};
 
 /// An offset that stands still for this long is worth a note. Consumers commit every five seconds by default.
 const NOTICEABLE_STANDSTILL_MS: u64 = 7000;

@@ -4,13 +4,15 @@
 //! A minikafka leader reports its segments, which allows an exact answer. A Kafka client sees only the ages
 //! of the records, and `cleanup_settings.rs` gives a less exact answer for that case.
 
-use super::{cleanup_settings, counted, same_for_rest, size, size_zh};
+use minikafka_report::{CleanupSettings, CompactionSettings, Elapsed, LogEvidence, RecordAges, Segments};
+
+use super::{cleanup_settings, counted, size, size_zh};
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Partition, Subject, TopicEvidence};
+use crate::evidence::Evidence;
 use crate::finding::Observation;
-use crate::log_evidence::{CleanupSettings, CompactionSettings, LogEvidence, RecordAges, Segments};
-use crate::text::Text;
-use crate::time::Elapsed;
+use crate::partition_evidence::{Partition, TopicEvidence};
+use crate::subject::Subject;
+use crate::text::{Text, same_for_rest};
 
 /// A timestamp that is at most this far in the future is never reported: it barely delays retention.
 const CLOCK_SKEW_MS: i64 = 60_000;

@@ -1,12 +1,13 @@
 //! The rules for disks: does a broker's disk keep up with its background work, and does it hold unused data?
 
+use minikafka_report::{DiskEvidence, Elapsed, WaitingWork};
+
 use super::{counted, size, size_zh};
 use crate::catalog::Code;
-use crate::disk_evidence::{DiskEvidence, WaitingWork};
-use crate::evidence::{Evidence, Subject};
+use crate::evidence::Evidence;
 use crate::finding::Observation;
+use crate::subject::Subject;
 use crate::text::Text;
-use crate::time::Elapsed;
 
 /// Background work that has waited this long is a backlog. A healthy disk syncs a segment of 1 GiB in a third
 /// of this time, even if none of it has been written back.

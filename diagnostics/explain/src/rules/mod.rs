@@ -21,19 +21,20 @@ mod remarks;
 mod replicate;
 mod write;
 
+pub use consume::positions_to_read;
+
 use crate::catalog::Code;
-use crate::evidence::EvidenceKind::{
-    Addresses, GroupHistory, Groups, IsrHistory, Logs, Metadata, Moves, Nodes, Refusals, Segments,
-    Transactions,
-};
-use crate::evidence::{Evidence, EvidenceKind, Subject};
+use crate::evidence::Evidence;
 use crate::finding::{Findings, NotChecked, Observation, Severity};
 use crate::incident::describe_incidents;
 use crate::opening::explains;
 use crate::stage::Stage;
-use crate::text::{Text, counted};
-
-pub use consume::positions_to_read;
+use crate::subject::EvidenceKind::{
+    Addresses, GroupHistory, Groups, IsrHistory, Logs, Metadata, Moves, Nodes, Refusals, Segments,
+    Transactions,
+};
+use crate::subject::{EvidenceKind, Subject};
+use crate::text::counted;
 
 /// The most findings in one answer.
 const MAX_FINDINGS: usize = 1000;
@@ -245,16 +246,4 @@ fn size(bytes: u64) -> String {
 
 fn size_zh(bytes: u64) -> String {
     size(bytes).replace("bytes", "字节")
-}
-
-/// The sentence "The same holds for 2 other partitions." for a `count` of 3, which includes the partition
-/// that was described. It is empty if there are no others.
-pub(crate) fn same_for_rest(count: usize) -> Text {
-    match count {
-        0 | 1 => Text::default(),
-        _ => Text::new(
-            format!(" The same holds for {}.", counted(count - 1, "other partition")),
-            format!("另有 {} 个分区也是如此。", count - 1),
-        ),
-    }
 }

@@ -3,9 +3,10 @@
 
 use super::assign::label_zh;
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject, SubjectVerdict};
+use crate::evidence::{Evidence, SubjectVerdict};
 use crate::explanation::{Cause, Problem};
 use crate::finding::{Observation, Origin, Severity};
+use crate::subject::Subject;
 use crate::text::{Text, some_names_zh};
 
 /// Turns the verdict on the subject into an observation. Returns `None` if the verdict names no fault, or if

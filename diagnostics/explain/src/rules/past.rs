@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
 use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_report::{Elapsed, PastFailures, ReplicationSnapshot};
 
-use super::{counted, same_for_rest};
+use super::counted;
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject};
+use crate::evidence::Evidence;
 use crate::finding::Observation;
-use crate::past_failures::{PastFailures, ReplicationSnapshot};
-use crate::text::{Text, some_names_zh};
-use crate::time::Elapsed;
+use crate::subject::Subject;
+use crate::text::{Text, same_for_rest, some_names_zh};
 use crate::view::plural_names;
 
 /// Reports one finding for each error. It describes the partition in which that error occurred last.

@@ -1,14 +1,15 @@
 //! The rules for visibility: have the stored records passed the high watermark and the last stable offset, so
 //! that consumers can read them?
 
-use super::{counted, same_for_rest};
+use minikafka_report::{Elapsed, LogEvidence, LoggedTransaction};
+
+use super::counted;
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Partition};
+use crate::evidence::Evidence;
 use crate::finding::{Observation, Severity};
-use crate::log_evidence::LogEvidence;
-use crate::stability::{BlockingTransaction, LoggedTransaction, TransactionStatus};
-use crate::text::Text;
-use crate::time::Elapsed;
+use crate::partition_evidence::Partition;
+use crate::stability::{BlockingTransaction, TransactionStatus};
+use crate::text::{Text, same_for_rest};
 
 /// Every record waits for a moment. A wait this long above the high watermark is a problem.
 const LONG_UNREPLICATED_MS: u64 = 5000;

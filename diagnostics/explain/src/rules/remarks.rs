@@ -3,9 +3,11 @@
 //! A remark reports no fault. It helps to choose among the usual causes of a symptom that the user has
 //! described. For example, if a consumer gets no records, it helps to know when the last record arrived.
 
-use crate::evidence::{Evidence, Subject};
+use minikafka_report::Elapsed;
+
+use crate::evidence::Evidence;
 use crate::finding::Remark;
-use crate::time::Elapsed;
+use crate::subject::Subject;
 use crate::view::some_names;
 
 /// A record younger than this has "just arrived". The history has only one sample for each second.

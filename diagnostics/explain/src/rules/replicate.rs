@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::BrokerId;
+use minikafka_report::{Elapsed, IsrDepartures, ReplicationThrottle};
 
-use super::{counted, same_for_rest};
+use super::counted;
 use crate::catalog::Code;
-use crate::catch_up::ReplicationThrottle;
-use crate::evidence::{Evidence, Partition, Subject};
+use crate::evidence::Evidence;
 use crate::finding::Observation;
-use crate::log_evidence::IsrDepartures;
+use crate::partition_evidence::Partition;
 use crate::stage::Stage;
-use crate::text::{Text, some_names_zh};
-use crate::time::Elapsed;
+use crate::subject::Subject;
+use crate::text::{Text, same_for_rest, some_names_zh};
 use crate::view::{plural_names, some_names};
 
 /// A replica that has left the ISR at least this often is flapping. One or two restarts stay below that.

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::ErrorCode;
+use minikafka_report::{ClientEvidence, Elapsed, FailedWrites};
 
-use super::{CURRENT_MS, counted, same_for_rest, severity_after};
+use super::{CURRENT_MS, counted, severity_after};
 use crate::CLIENT_ID;
 use crate::catalog::Code;
-use crate::client_problems::FailedWrites;
-use crate::evidence::{ClientEvidence, Evidence, Partition, Subject, TopicEvidence};
+use crate::evidence::Evidence;
 use crate::finding::Observation;
-use crate::text::{Text, some_names_zh};
-use crate::time::Elapsed;
+use crate::partition_evidence::{Partition, TopicEvidence};
+use crate::subject::Subject;
+use crate::text::{Text, same_for_rest, some_names_zh};
 use crate::view::{plural_names, some_names};
 
 /// The most findings that each rule about failing clients reports.

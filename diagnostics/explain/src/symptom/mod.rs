@@ -17,12 +17,12 @@ use std::sync::LazyLock;
 use minikafka_model::ErrorCode;
 use regex::Regex;
 use serde::Serialize;
+use table::SYMPTOMS;
 
 use crate::catalog::Code;
-use crate::evidence::Subject;
 use crate::finding::{Finding, Findings, Severity};
 use crate::stage::Stage;
-use table::SYMPTOMS;
+use crate::subject::Subject;
 
 /// A longer text is treated as a log, in which only errors count. The settings and routine messages in a log
 /// would match the sentence patterns of nearly every symptom.

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::compile;
-use crate::evidence::Subject;
+use crate::subject::Subject;
 
 /// Replaces the placeholder `NAME` in the patterns, and captures the name. A group id with other characters
 /// is not recognized.

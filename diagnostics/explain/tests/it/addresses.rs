@@ -1,7 +1,8 @@
 //! Names that do not resolve, and addresses at which another node responds.
 
-use minikafka_explain::AddressFaultKind::{Outdated, Unresolved, WrongPeer};
-use minikafka_explain::{AddressFault, AddressFaultKind, Cause, NodeReport, diagnose, diagnose_cluster};
+use minikafka_explain::{Cause, diagnose, diagnose_cluster};
+use minikafka_report::AddressFaultKind::{Outdated, Unresolved, WrongPeer};
+use minikafka_report::{AddressFault, AddressFaultKind, NodeReport};
 
 use crate::cluster::{Cluster, has};
 

@@ -1,11 +1,12 @@
 //! A synthetic cluster: three brokers, three controllers and one partition led by broker 1.
 
-use minikafka_explain::{
-    BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Explanation, Fetching, FollowerDiagnostics,
-    Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, PartitionQuery, ReplicaDiagnostics,
-    Role, StreamDiagnostics, StreamPace, diagnose,
-};
+use minikafka_explain::{Explanation, diagnose};
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
+use minikafka_report::{
+    BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Fetching, FollowerDiagnostics, Limits, Node,
+    NodeDiagnostics, NodeReport, PartitionDiagnostics, PartitionQuery, ReplicaDiagnostics, Role,
+    StreamDiagnostics, StreamPace,
+};
 
 /// The state of a healthy cluster, which each test modifies.
 pub(crate) struct Cluster {
@@ -110,13 +111,13 @@ impl Cluster {
             active: id == 101,
             term: Term(3),
             voters: 3,
-            quorum: None,
+            quorum: minikafka_report::QuorumDiagnostics::default(),
             metadata_offset: Some(MetadataOffset(50)),
             partition: None,
             brokers: (1..=3).map(liveness).collect(),
             refused_nodes: Vec::new(),
             waiting_duplicates: Vec::new(),
-            stop_leases: None,
+            stop_leases: Vec::new(),
             metadata_followers: Vec::new(),
         };
         Cluster {
@@ -159,7 +160,7 @@ impl Cluster {
             node,
             age_ms: 2,
             address_faults: Vec::new(),
-            said: diagnostics.ok_or_else(|| "no response".to_owned()),
+            response: diagnostics.ok_or_else(|| "no response".to_owned()),
         };
         let brokers = (1..=3).map(BrokerId).map(|id| {
             let broker = self

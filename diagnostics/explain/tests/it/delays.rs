@@ -1,10 +1,11 @@
 //! How long a write waits for followers that are behind.
 
 use minikafka_explain::{
-    Acks, Cause, Evidence, Outcome, Severity, Subject, SubjectVerdict, brief_delay, diagnose_group, evaluate,
+    Cause, Evidence, Outcome, Severity, Subject, SubjectVerdict, brief_delay, diagnose_group, evaluate,
     problems,
 };
 use minikafka_model::Offset;
+use minikafka_report::Acks;
 
 use crate::cluster::{Cluster, has};
 

@@ -1,10 +1,10 @@
 //! Every kind of fault on every role, as the nodes report it, with Kafka's default timers.
 
 use minikafka_explain::{
-    Acks, BrokerLiveness, Cause, ClusterHealth, Fetching, IsrChange, Outcome, PartitionHealth,
-    StreamDiagnostics, diagnose_cluster, diagnose_health, problems,
+    Cause, ClusterHealth, Outcome, PartitionHealth, diagnose_cluster, diagnose_health, problems,
 };
 use minikafka_model::{BrokerId, LeaderEpoch};
+use minikafka_report::{Acks, BrokerLiveness, Fetching, IsrChange, StreamDiagnostics};
 
 use crate::cluster::{Cluster, has};
 

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 
 use minikafka_explain::{
-    AddressFailure, AdvertisedAddress, CleanupSettings, DiskEvidence, Evidence, EvidenceKind, FINDING_CODES,
-    Findings, IsrDepartures, LogEvidence, LogPosition, OffsetSample, PartitionEvidence, Segments, Severity,
-    Stage, StrayDirectories, Subject, TopicEvidence, WaitingWork, positions_to_read,
+    AddressFailure, AdvertisedAddress, Evidence, EvidenceKind, FINDING_CODES, Findings, PartitionEvidence,
+    Severity, Stage, Subject, TopicEvidence, positions_to_read,
 };
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, MemberStatus, Rebalance, RebalanceCause};
 use minikafka_model::group_progress::{Commit, CommitHistory, GroupProgress, Position, TopicPositions};
 use minikafka_model::{BrokerId, WallMs};
+use minikafka_report::{
+    CleanupSettings, DiskEvidence, IsrDepartures, LogEvidence, LogPosition, OffsetSample, Segments,
+    StrayDirectories, WaitingWork,
+};
 
 const NOW: i64 = 10_000_000;
 /// Each partition has received ten records a second for ten minutes.

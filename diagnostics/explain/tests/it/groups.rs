@@ -1,11 +1,12 @@
 //! Diagnoses of a group of two members whose coordinator is broker 1.
 
-use minikafka_explain::{Cause, CoordinatorDiagnostics, Query, ThrottledClient, diagnose_group};
+use minikafka_explain::{Cause, Query, diagnose_group};
 use minikafka_model::group::{
     CoordinatorState, CoordinatorStatus, GroupState, GroupStatus, GroupType, MemberStatus, Rebalance,
     RebalanceCause, Wait, WaitKind,
 };
 use minikafka_model::{BrokerId, PartitionIndex, WallMs};
+use minikafka_report::{CoordinatorDiagnostics, ThrottledClient};
 
 use crate::cluster::{Cluster, has};
 

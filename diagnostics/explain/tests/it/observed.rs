@@ -6,9 +6,10 @@ use minikafka_explain::observed::{
     Configs, GroupSample, MemberSample, NoConnection, ObservedCluster, OffsetsSample, OpenQuestion,
     PartitionMetadata, QuorumSample, answer, is_about_to_settle, open_question,
 };
-use minikafka_explain::{AddressFailure, LogPosition, PartitionQuery, Query, Subject};
+use minikafka_explain::{AddressFailure, Query, Subject};
 use minikafka_model::group::{GroupState, GroupType};
 use minikafka_model::{BrokerId, ErrorCode, Mono};
+use minikafka_report::{LogPosition, PartitionQuery};
 use serde_json::Value;
 
 const BROKERS: [BrokerId; 2] = [BrokerId(1), BrokerId(2)];

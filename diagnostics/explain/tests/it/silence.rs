@@ -1,7 +1,8 @@
 //! A node that does not answer is out of service only if the others miss it too.
 
-use minikafka_explain::{Node, Outcome, PartitionQuery, QuorumDiagnostics, diagnose, is_silence_confirmed};
+use minikafka_explain::{Outcome, diagnose, is_silence_confirmed};
 use minikafka_model::{BrokerId, ControllerId};
+use minikafka_report::{Node, PartitionQuery, QuorumDiagnostics};
 
 use crate::cluster::Cluster;
 
@@ -33,11 +34,11 @@ fn a_voter_is_silent_once_the_leader_misses_it() {
     for (in_sync, expected) in [(101..=103, false), (101..=102, true)] {
         let mut cluster = Cluster::healthy();
         cluster.controllers.pop();
-        cluster.controllers[0].quorum = Some(QuorumDiagnostics {
+        cluster.controllers[0].quorum = QuorumDiagnostics {
             voters: (101..=103).map(ControllerId).collect(),
             in_sync: in_sync.map(ControllerId).collect(),
             ..QuorumDiagnostics::default()
-        });
+        };
         assert_eq!(is_silence_confirmed(&Node::Controller("103".to_owned()), &cluster.reports()), expected);
     }
 }

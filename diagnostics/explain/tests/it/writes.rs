@@ -1,9 +1,8 @@
 //! The checks of the produce path and their order.
 
-use minikafka_explain::{
-    Acks, Cause, Outcome, PartitionQuery, ReplicaDiagnostics, Role, ThrottledClient, severity,
-};
+use minikafka_explain::{Cause, Outcome, severity};
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
+use minikafka_report::{Acks, PartitionQuery, ReplicaDiagnostics, Role, ThrottledClient};
 
 use crate::cluster::{Cluster, has, replica};
 
@@ -11,7 +10,7 @@ use crate::cluster::{Cluster, has, replica};
 fn a_healthy_cluster_takes_the_write() {
     let result = Cluster::healthy().diagnose();
     assert_eq!((result.cause, result.outcome), (Cause::Nothing, Outcome::Accepted { after_ms: None }));
-    assert_eq!((result.code, result.clients.len(), result.facts.len()), (None, 0, 6));
+    assert_eq!((result.code, result.clients.len(), result.sources.len()), (None, 0, 6));
     let mut alone = Cluster::healthy();
     alone.controllers.truncate(1);
     let result = alone.diagnose();
@@ -248,15 +247,15 @@ fn no_node_responds() {
     let result = dark.diagnose();
     assert_eq!(result.cause, Cause::Unknown);
     has(&result.text, &["No node responded"]);
-    assert!(result.facts.iter().all(|diagnostics| diagnostics.age_ms.is_none()));
+    assert!(result.sources.iter().all(|diagnostics| diagnostics.age_ms.is_none()));
 }
 
 #[test]
 fn parses_query_parameters() {
-    let ask = |words: &[(&str, &str)]| {
+    let parse = |words: &[(&str, &str)]| {
         PartitionQuery::from_words(&words.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
     };
-    let query = ask(&[("topic", "t"), ("partition", "3"), ("acks", "-1"), ("size", "9")]).expect("it fits");
+    let query = parse(&[("topic", "t"), ("partition", "3"), ("acks", "-1"), ("size", "9")]).expect("it fits");
     assert_eq!((query.partition, query.acks, query.size), (3, Acks::All, Some(9)));
     for (words, wrong) in [
         (&[("partition", "1")][..], "topic is missing"),
@@ -264,7 +263,7 @@ fn parses_query_parameters() {
         (&[("topic", "t"), ("acks", "2")], "acks must be all, 1 or 0"),
         (&[("topic", "t"), ("colour", "2")], "'colour'"),
     ] {
-        has(&ask(words).expect_err("it does not fit"), &[wrong]);
+        has(&parse(words).expect_err("it does not fit"), &[wrong]);
     }
 }
 
@@ -272,6 +271,6 @@ fn parses_query_parameters() {
 fn an_observer_is_no_part_of_the_quorum() {
     let mut cluster = Cluster::healthy();
     let voters = vec![cluster.controllers[0].id, cluster.controllers.remove(1).id];
-    cluster.controllers[0].quorum.get_or_insert_default().voters = voters;
+    cluster.controllers[0].quorum.voters = voters;
     has(&cluster.diagnose().text, &["1 of 2 controllers is reachable"]);
 }

@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::{
-    self as explain, Explanation, PartitionQuery, ReplicaDiagnostics, diagnose, diagnose_stability,
-};
+use minikafka_explain::{Explanation, diagnose, diagnose_stability};
+use minikafka_report::{PartitionQuery, ReplicaDiagnostics};
 use minikafka_watch::{Log, NodeCondition, partition_key};
 
 use super::node::{ObservedNode, node_reports};
@@ -21,7 +20,7 @@ type Nodes = BTreeMap<i32, ObservedNode>;
 
 /// What the broker on `node` last reported about its replica of the watched partition `key`.
 pub(super) fn replica_diagnostics<'a>(node: &'a ObservedNode, key: &str) -> Option<&'a ReplicaDiagnostics> {
-    node.broker()?.facts.get(key)?.broker.as_ref()?.replica.as_ref()
+    node.broker()?.partitions.get(key)?.broker.as_ref()?.replica.as_ref()
 }
 
 fn log<'a>(node: &'a ObservedNode, key: &str) -> Option<&'a Log> {
@@ -148,7 +147,7 @@ fn cause(
     let causes = [
         (!node.state.responds(), LagCause::Silent),
         (node.fenced, LagCause::Fenced),
-        (diagnostics.is_some_and(|it| it.role == explain::Role::Offline), LagCause::Offline),
+        (diagnostics.is_some_and(|it| it.role == minikafka_report::Role::Offline), LagCause::Offline),
         (leader.is_some() && node.fault("fetching").is_some(), LagCause::FetchingStopped),
         (leader_node.is_some_and(|leader| node.is_cut_from(leader)), LagCause::LinkCut),
         (node.fault("disk").is_some(), LagCause::DiskSlow),
@@ -164,10 +163,10 @@ fn cause(
 /// has reported on the partition.
 fn verdict(nodes: &Nodes, query: &PartitionQuery, key: &str, now: u64) -> Option<Explanation> {
     let reports = node_reports(nodes, now, |watched, condition| {
-        let address_faults = condition.map(|it| it.address_faults.clone()).unwrap_or_default();
+        let address_faults = condition.address_faults.clone();
         Some(NodeCondition { diagnostics: watched.get(key)?.clone(), address_faults })
     })?;
-    // Leave out `facts`. It has the age of each report, so it would change the detail at every update. The
+    // Leave out `sources`. It has the age of each report, so it would change the detail at every update. The
     // nodes' rows already show that age.
-    Some(Explanation { facts: Vec::new(), ..diagnose(query, &reports) })
+    Some(Explanation { sources: Vec::new(), ..diagnose(query, &reports) })
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::{self as explain, ClusterHealth, NodeReport, PartitionHealth};
+use minikafka_explain::{ClusterHealth, PartitionHealth};
 use minikafka_model::BrokerId;
+use minikafka_report::NodeReport;
 
 use super::Observed;
 use super::node::node_reports;
@@ -67,26 +68,27 @@ fn cluster_health<'a>(observed: &Observed, view: &'a View, now: u64) -> ClusterH
     }
 }
 
-/// The reports that `explain --cluster` would collect. `None` while a node of release 0.3.0 or older runs,
-/// because such a node does not report its condition.
+/// The reports that `explain --cluster` would collect. `None` until every node that responds has reported.
 fn conditions(observed: &Observed, view: &View, now: u64) -> Option<Vec<NodeReport>> {
-    let mut reports = node_reports(&observed.nodes, now, |_, condition| condition.cloned())?;
+    let mut reports = node_reports(&observed.nodes, now, |_, condition| Some(condition.clone()))?;
     for removed in view.nodes.values().filter(|node| node.removed) {
-        let roles =
-            [explain::Node::Broker(BrokerId(removed.id)), explain::Node::Controller(removed.id.to_string())];
+        let roles = [
+            minikafka_report::Node::Broker(BrokerId(removed.id)),
+            minikafka_report::Node::Controller(removed.id.to_string()),
+        ];
         reports.retain(|report| !roles.contains(&report.node));
     }
 
     // A broker that has left for good stays registered and fenced. Report it even if the lab does not poll
     // it.
-    let controllers = reports.iter().filter_map(|it| it.said.as_ref().ok()?.controller.as_ref());
+    let controllers = reports.iter().filter_map(|it| it.response.as_ref().ok()?.controller.as_ref());
     let fenced = controllers.filter(|it| it.active).flat_map(|it| &it.brokers).filter(|it| it.fenced);
     let unknown: Vec<BrokerId> =
         fenced.map(|it| it.id).filter(|id| !observed.nodes.contains_key(&id.0)).collect();
     reports.extend(unknown.into_iter().map(|id| NodeReport {
-        node: explain::Node::Broker(id),
+        node: minikafka_report::Node::Broker(id),
         age_ms: 0,
-        said: Err("it is fenced".to_owned()),
+        response: Err("it is fenced".to_owned()),
         address_faults: Vec::new(),
     }));
     Some(reports)

@@ -11,11 +11,11 @@ mod node;
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::PartitionQuery;
+use minikafka_report::PartitionQuery;
 use minikafka_watch::{ControllerReport, Metadata, Partition, Report, majority, partition_key};
+pub use node::{ObservedNode, Process};
 
 use crate::view::{Cluster, Fault, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window};
-pub use node::{ObservedNode, Process};
 
 /// The latest report of each node, and the newest metadata among them.
 #[derive(Debug, Default)]
@@ -171,7 +171,7 @@ impl Observed {
         let Some(active) = cluster.quorum.active.and_then(|id| self.nodes[&id].controller()) else {
             return false;
         };
-        let Some(known) = active.condition.as_ref().and_then(|it| it.diagnostics.controller.as_ref()) else {
+        let Some(known) = &active.condition.diagnostics.controller else {
             return false;
         };
 
@@ -197,19 +197,18 @@ impl Observed {
     /// leader's default, and unclean elections by the active controller's.
     fn with_effective_settings(&self, reported: &Partition, view: &View) -> Partition {
         let mut state = reported.clone();
-        let Some(overrides) = &self.metadata.overrides else { return state };
+        let overrides = &self.metadata.overrides;
         let node = |id: Option<i32>| self.nodes.get(&id.filter(|id| view.responds(*id))?);
 
         if !overrides.min_isr.contains(&state.topic)
-            && let Some(default) = node(reported.leader).and_then(|it| it.broker()?.default_min_isr)
+            && let Some(leader) = node(reported.leader).and_then(ObservedNode::broker)
         {
-            state.min_isr = default.min(state.replicas.len());
+            state.min_isr = leader.default_min_isr.min(state.replicas.len());
         }
         if !overrides.unclean.contains(&state.topic)
-            && let Some(default) =
-                node(view.cluster.quorum.active).and_then(|it| it.controller()?.default_unclean)
+            && let Some(active) = node(view.cluster.quorum.active).and_then(ObservedNode::controller)
         {
-            state.unclean = default;
+            state.unclean = active.default_unclean;
         }
         state
     }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_explain::{self as explain, NodeDiagnostics, NodeReport};
 use minikafka_model::BrokerId;
 use minikafka_model::group::GroupSummary;
+use minikafka_report::{NodeDiagnostics, NodeReport};
 use minikafka_watch::{BrokerReport, ControllerReport, Fetcher, Led as LedPartition, NodeCondition, Report};
 use serde::{Deserialize, Serialize};
 
@@ -92,18 +92,18 @@ impl ObservedNode {
 
     /// Why the node's broker cannot append, if it lacks disk space or file descriptors.
     pub(super) fn shortage(&self) -> Option<&str> {
-        self.broker()?.condition.as_ref()?.diagnostics.broker.as_ref()?.shortage.as_deref()
+        self.broker()?.condition.diagnostics.broker.as_ref()?.shortage.as_deref()
     }
 
     /// Whether a partition that the node leads waits for previous data directories.
     pub(super) fn awaits_directory(&self, key: &str) -> bool {
-        let broker = self.broker().and_then(|it| it.condition.as_ref()?.diagnostics.broker.as_ref());
+        let broker = self.broker().and_then(|it| it.condition.diagnostics.broker.as_ref());
         broker.is_some_and(|it| it.service.awaited_directories.contains_key(key))
     }
 
     /// The node's defaults for `min.insync.replicas` and `unclean.leader.election.enable`.
     pub(super) fn topic_defaults(&self) -> (Option<usize>, Option<bool>) {
-        (self.broker().and_then(|it| it.default_min_isr), self.controller().and_then(|it| it.default_unclean))
+        (self.broker().map(|it| it.default_min_isr), self.controller().map(|it| it.default_unclean))
     }
 
     /// Whether the last poll succeeded and is recent.
@@ -214,36 +214,36 @@ impl ObservedNode {
 
 /// Converts the latest reports into the input of `explain`, which has one report for each role of each node.
 ///
-/// `select` receives a role's `facts`, which are its diagnostics for each watched partition, and its general
-/// condition. It picks the part that the caller needs. That part becomes the `said` field of the role's
-/// report. For a node that does not respond, `said` holds the error instead.
+/// `select` receives a role's `partitions`, which are its diagnostics for each watched partition, and its general
+/// condition. It picks the part that the caller needs. That part becomes the `response` field of the role's
+/// report. For a node that does not respond, `response` holds the error instead.
 ///
 /// Returns `None` if a node that responds has not reported the selected part yet.
 pub(super) fn node_reports(
     nodes: &BTreeMap<i32, ObservedNode>,
     now: u64,
-    select: impl Fn(&BTreeMap<String, NodeDiagnostics>, Option<&NodeCondition>) -> Option<NodeCondition>,
+    select: impl Fn(&BTreeMap<String, NodeDiagnostics>, &NodeCondition) -> Option<NodeCondition>,
 ) -> Option<Vec<NodeReport>> {
     let mut reports = Vec::new();
     for (&id, observed) in nodes {
         let mut roles = Vec::new();
         if observed.role != Role::Controller {
-            let part = observed.broker().and_then(|it| select(&it.facts, it.condition.as_ref()));
-            roles.push((explain::Node::Broker(BrokerId(id)), part));
+            let part = observed.broker().and_then(|it| select(&it.partitions, &it.condition));
+            roles.push((minikafka_report::Node::Broker(BrokerId(id)), part));
         }
         if observed.role != Role::Broker {
-            let part = observed.controller().and_then(|it| select(&it.facts, it.condition.as_ref()));
-            roles.push((explain::Node::Controller(id.to_string()), part));
+            let part = observed.controller().and_then(|it| select(&it.partitions, &it.condition));
+            roles.push((minikafka_report::Node::Controller(id.to_string()), part));
         }
 
         let age_ms = now.saturating_sub(observed.seen_at.unwrap_or(now));
         for (node, part) in roles {
             reports.push(if observed.responds(now) {
                 let NodeCondition { diagnostics, address_faults } = part?;
-                NodeReport { node, age_ms, said: Ok(diagnostics), address_faults }
+                NodeReport { node, age_ms, response: Ok(diagnostics), address_faults }
             } else {
                 let error = observed.error.clone().unwrap_or_else(|| "no response".to_owned());
-                NodeReport { node, age_ms, said: Err(error), address_faults: Vec::new() }
+                NodeReport { node, age_ms, response: Err(error), address_faults: Vec::new() }
             });
         }
     }

@@ -1,11 +1,10 @@
 //! Builds the body of `/v1/clients`.
 
 use futures::future::{BoxFuture, join_all};
-use minikafka_explain::{BrokerClients, diagnose, merge_clients};
+use minikafka_explain::{diagnose, merge_clients};
+use minikafka_report::{BrokerClients, BrokerQuery, NodeClient};
 use serde_json::Value;
 
-use super::NodeClient;
-use super::queries::BrokerQuery;
 use super::roll_call::Nodes;
 
 /// Lists the clients of all brokers, with the causes of their stalled writes.

@@ -12,15 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::{join, join_all};
 use minikafka_explain::{
-    AdvertisedAddress, Evidence, EvidenceKind, LogPosition, PartitionEvidence, PartitionQuery, Stability,
-    Subject, TopicEvidence, TransactionDiagnostics, diagnose_stability, positions_to_read, some_names,
+    AdvertisedAddress, Evidence, EvidenceKind, PartitionEvidence, Stability, Subject, TopicEvidence,
+    diagnose_stability, positions_to_read, some_names,
 };
 use minikafka_metadata::{Image, TopicImage};
 use minikafka_model::BrokerId;
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
 use minikafka_model::group_progress::GroupReports;
+use minikafka_report::{
+    BrokerQuery, CoordinatedGroups, LedLogs, LogPosition, PartitionQuery, TransactionDiagnostics,
+};
 
-use super::queries::{BrokerQuery, CoordinatedGroups, LedLogs};
 use super::roll_call::Nodes;
 
 /// The most partitions whose blocking transaction is looked up. Each costs a query of every broker.

@@ -12,19 +12,20 @@ use std::cmp::Reverse;
 
 use futures::future::{BoxFuture, join, join_all};
 use minikafka_explain::{
-    Cause, CoordinatorDiagnostics, Diagnosis, Evidence, EvidenceKind, ExaminedPartition, Explanation,
-    PartitionDiagnostics, PartitionHealth, PartitionQuery, Problem, Query, Response, Source, Stability,
-    Subject, SubjectVerdict, brief_delay, diagnose, diagnose_group, diagnose_health, evaluate,
-    internal_topic_problems, node_problems, offsets_query, problems, representative_partitions, severity,
-    troubled_partitions,
+    Cause, Diagnosis, Evidence, EvidenceKind, ExaminedPartition, Explanation, PartitionHealth, Problem,
+    Query, Response, Source, Stability, Subject, SubjectVerdict, brief_delay, diagnose, diagnose_group,
+    diagnose_health, evaluate, internal_topic_problems, node_problems, offsets_query, problems,
+    representative_partitions, severity, troubled_partitions,
 };
 use minikafka_metadata::Image;
 use minikafka_model::PartitionIndex;
+use minikafka_model::config::Resolved;
+use minikafka_report::{
+    BrokerQuery, CoordinatorDiagnostics, NodeClient, PartitionDiagnostics, PartitionQuery,
+};
 use serde_json::Value;
 
-use super::NodeClient;
 use super::evidence::{gather, stability};
-use super::queries::BrokerQuery;
 use super::roll_call::{Nodes, Reports, UNTIL_MISSED_MS, describe_late};
 use super::survey::{add_survey, examine_unless_in_doubt, settled_reports};
 
@@ -88,7 +89,7 @@ impl PartitionReports {
     fn explanation(&self, image: &Image) -> Explanation {
         let PartitionQuery { topic, partition, .. } = &self.query;
         let explanation =
-            Explanation { facts: sources(&self.reports), ..diagnose(&self.query, &self.reports.known) };
+            Explanation { sources: sources(&self.reports), ..diagnose(&self.query, &self.reports.known) };
         match self.doubt(image) {
             Some(doubt) => {
                 explanation.not_checked(format!("A write to {topic}-{partition} was not checked: {doubt}."))
@@ -208,7 +209,7 @@ async fn group_response(nodes: &Nodes<'_>, image: &Image, group: &str) -> Respon
             Diagnosis::not_checked(format!("Group {} was not checked: {doubt}.", group.escape_debug()));
         evidence.add_gap(EvidenceKind::Nodes, doubt);
     }
-    diagnosis.facts = sources(&state.reports);
+    diagnosis.sources = sources(&state.reports);
     let problems = state.problems(image);
 
     evidence.verdict = Some(SubjectVerdict::of(&diagnosis));
@@ -241,7 +242,7 @@ async fn cluster_response(
     if let Some(doubt) = reports.doubt(|_any_broker| seems_healthy) {
         diagnosis = Diagnosis::not_checked(format!("The cluster's health was not checked: {doubt}."));
     }
-    diagnosis.facts = sources(&reports);
+    diagnosis.sources = sources(&reports);
 
     if let Some(evidence) = &mut evidence {
         if !lacks_controllers {
@@ -275,6 +276,20 @@ fn partition_health(image: &Image) -> Vec<PartitionHealth<'_>> {
         }));
     }
     partitions
+}
+
+/// Describes the queried partition from the metadata and from the configuration of this `node`. Returns
+/// `None` if the partition is unknown.
+pub fn describe_partition(
+    image: &Image,
+    node: &Resolved,
+    query: &PartitionQuery,
+) -> Option<PartitionDiagnostics> {
+    let config = image.replication_config(image.topic_id(&query.topic)?, node);
+    Some(PartitionDiagnostics {
+        unclean_allowed: config.unclean_leader_election,
+        ..partition_state(image, query)?
+    })
 }
 
 /// The queried partition as the metadata has it. Settings are not looked up, so `unclean_allowed` is false.

@@ -7,105 +7,18 @@
 mod clients;
 mod evidence;
 mod explain;
-pub mod queries;
 mod roll_call;
 mod survey;
 mod trace;
 
-use futures::future::{BoxFuture, join_all};
-use minikafka_explain::{AddressFault, Node, NodeDiagnostics, NodeReport, PartitionQuery, Step};
-use minikafka_model::TraceId;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
 pub use clients::clients;
-pub use explain::{explain, partition_state};
+pub use explain::{describe_partition, explain, partition_state};
+use futures::future::{BoxFuture, join_all};
+use minikafka_report::{
+    NoResponse, Node, NodeClient, NodeDiagnostics, NodeReport, PartitionQuery, Reply, Versioned, encode,
+    query_node,
+};
 pub use trace::trace;
-
-use queries::Versioned;
-
-/// The connections to all nodes, for the duration of one request. The asking node is among them.
-pub trait NodeClient: Sync {
-    /// The brokers and controllers to query.
-    fn nodes(&self) -> Vec<Node>;
-
-    /// Sends a query as JSON, and returns the response.
-    fn query<'a>(&'a self, node: &'a Node, query: &'a str) -> BoxFuture<'a, Reply<String>>;
-
-    /// The asking node.
-    fn own_node(&self) -> Option<Node> {
-        None
-    }
-
-    /// The name of the listener at which the nodes reach the brokers.
-    fn broker_listener(&self) -> Option<String> {
-        None
-    }
-
-    /// Waits briefly, and returns the time taken in ms. A client without a clock returns `None` at once.
-    fn pause(&self) -> BoxFuture<'_, Option<u64>> {
-        Box::pin(async { None })
-    }
-
-    /// Fetches a broker's steps of a trace, or a controller's changes to the partitions in `spans`. The
-    /// result is empty if the node does not respond.
-    fn steps<'a>(
-        &'a self,
-        node: &'a Node,
-        trace: TraceId,
-        spans: &'a [TracedSpan],
-    ) -> BoxFuture<'a, Vec<Step>>;
-}
-
-/// The result of one query, and how long it took.
-#[derive(Debug, Clone)]
-pub struct Reply<T> {
-    pub took_ms: u64,
-    pub result: Result<T, NoResponse>,
-}
-
-/// Why a query got no usable response.
-#[derive(Debug, Clone)]
-pub struct NoResponse {
-    pub reason: String,
-    /// Whether the node's host has accepted the connection, so that the process exists and may only be late.
-    pub is_late: bool,
-    /// Whether nothing has come back, not even a refused connection. Both a cut network and a dead host look
-    /// like that.
-    pub is_unanswered: bool,
-    /// Whether the connection was accepted, and then failed in its TLS or gRPC handshake.
-    pub has_failed_handshake: bool,
-    /// Set if the node's address is to blame.
-    pub fault: Option<AddressFault>,
-}
-
-impl NoResponse {
-    /// A failure that the node or its host has reported.
-    pub fn failed(reason: String) -> NoResponse {
-        NoResponse { reason, is_late: false, is_unanswered: false, has_failed_handshake: false, fault: None }
-    }
-}
-
-/// The time from the first to the last step that a traced write took in one partition.
-#[derive(Debug, Clone)]
-pub struct TracedSpan {
-    pub topic: String,
-    pub partition: i32,
-    pub from_ms: i64,
-    pub to_ms: i64,
-}
-
-/// Sends a query to one node, and parses the response.
-pub async fn query_node<T: DeserializeOwned>(client: &dyn NodeClient, node: &Node, query: &str) -> Reply<T> {
-    let Reply { took_ms, result } = client.query(node, query).await;
-    let malformed = |error| NoResponse::failed(format!("malformed response: {error}"));
-    Reply { took_ms, result: result.and_then(|json| serde_json::from_str(&json).map_err(malformed)) }
-}
-
-/// Encodes a query as JSON.
-pub fn encode(query: &impl Serialize) -> String {
-    serde_json::to_string(query).unwrap_or_default()
-}
 
 /// Queries all nodes once and concurrently. A late node is not queried again.
 pub fn reports<'a>(client: &'a dyn NodeClient, query: &'a PartitionQuery) -> BoxFuture<'a, Vec<NodeReport>> {
@@ -119,9 +32,9 @@ pub fn reports<'a>(client: &'a dyn NodeClient, query: &'a PartitionQuery) -> Box
 
 /// Converts a node's reply, or its failure, into the form that the rules of `minikafka_explain` take.
 fn to_report(node: Node, reply: Reply<Versioned<NodeDiagnostics>>) -> NodeReport {
-    let (said, address_faults) = match reply.result {
+    let (response, address_faults) = match reply.result {
         Ok(Versioned { state, address_faults, .. }) => (Ok(state), address_faults),
         Err(NoResponse { reason, fault, .. }) => (Err(reason), Vec::from_iter(fault)),
     };
-    NodeReport { node, age_ms: reply.took_ms, said, address_faults }
+    NodeReport { node, age_ms: reply.took_ms, response, address_faults }
 }

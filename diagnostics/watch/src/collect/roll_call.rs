@@ -17,16 +17,16 @@
 use std::sync::OnceLock;
 
 use futures::future::join_all;
-use minikafka_explain::{
-    AddressFault, AddressFaultKind, Heartbeats, Node, NodeDiagnostics, NodeReport, PartitionQuery,
-    heartbeats_of, is_silence_confirmed,
-};
+use minikafka_explain::{Heartbeats, heartbeats_of, is_silence_confirmed};
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerId, PartitionIndex};
+use minikafka_report::{
+    AddressFault, AddressFaultKind, BrokerQuery, NoResponse, Node, NodeClient, NodeDiagnostics, NodeReport,
+    PartitionQuery, RelayedQuery, Reply, Versioned, encode, query_node,
+};
 use serde::de::DeserializeOwned;
 
-use super::queries::{BrokerQuery, RelayedQuery, Versioned};
-use super::{NoResponse, NodeClient, Reply, encode, query_node, to_report};
+use super::to_report;
 
 /// How long it takes until the controllers consider a broker's heartbeat overdue, if the broker was paused
 /// just before the request.
@@ -147,7 +147,7 @@ impl<'a> Nodes<'a> {
         let client = self.client;
         let asking_node = &self.client.own_node();
         let mut relays = self.fresh_reports().await;
-        relays.retain(|report| report.said.is_ok() && Some(&report.node) != asking_node.as_ref());
+        relays.retain(|report| report.response.is_ok() && Some(&report.node) != asking_node.as_ref());
         // Try the active controller first, because every broker in service has a link to it.
         relays.sort_by_key(|report| !is_active_controller(report));
         relays.truncate(MAX_RELAYS);
@@ -286,7 +286,7 @@ impl<'a> Nodes<'a> {
 }
 
 fn is_active_controller(report: &NodeReport) -> bool {
-    report.said.iter().flat_map(|node| &node.controller).any(|controller| controller.active)
+    report.response.iter().flat_map(|node| &node.controller).any(|controller| controller.active)
 }
 
 /// Sends a query to `node`, through `relay` if there is one.
@@ -339,7 +339,7 @@ impl Reports {
     pub(super) fn doubt(&self, depends_on: impl Fn(BrokerId) -> bool) -> Option<String> {
         let controllers = || self.known.iter().filter(|report| matches!(report.node, Node::Controller(_)));
         let responding =
-            Vec::from_iter(controllers().filter_map(|it| it.said.as_ref().ok()?.controller.as_ref()));
+            Vec::from_iter(controllers().filter_map(|it| it.response.as_ref().ok()?.controller.as_ref()));
         let knows_quorum =
             responding.iter().any(|it| it.active) && 2 * responding.len() > controllers().count();
 

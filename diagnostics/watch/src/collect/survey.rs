@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use minikafka_explain::{
-    Evidence, ExaminedPartition, PartitionQuery, RegisteredBroker, Subject, Survey, examine,
-    partitions_to_examine,
+    Evidence, ExaminedPartition, RegisteredBroker, Subject, Survey, examine, partitions_to_examine,
 };
 use minikafka_metadata::{BrokerRegistration, Image, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_report::PartitionQuery;
 
 use super::evidence::describe_topic;
 use super::roll_call::{Nodes, Reports};

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures::future::{BoxFuture, join_all};
-use minikafka_explain::{Node, Step, Trace, merge_trace};
+use minikafka_explain::{Trace, merge_trace};
 use minikafka_model::TraceId;
-
-use super::{NodeClient, TracedSpan};
+use minikafka_report::{Node, NodeClient, Step, TracedSpan};
 
 /// Collects a trace: first the brokers' steps, then the controllers' changes to the partitions involved. An
 /// unreachable node contributes no steps, which leaves a visible gap between those of the other nodes.

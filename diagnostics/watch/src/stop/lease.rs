@@ -10,36 +10,23 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_explain::{NodeReport, StopLease};
 use minikafka_model::{ControllerId, Mono};
-use serde::{Deserialize, Serialize};
+use minikafka_report::{LeaseRequest, NodeReport, StopLease};
 
 use super::nodes::Nodes;
 
 /// How long a lease lasts. This is long enough for a stop to begin, after which the node itself reports it.
 const LEASE_TIME: Duration = Duration::from_secs(10);
 
-/// Asks a controller for a lease, after a verdict that the stop is safe.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaseRequest {
-    stop_lease: StopLease,
-    /// The controller that was active for the verdict.
-    pub grantor: ControllerId,
-    /// The leases that the grantor had at that time, which the verdict has taken into account.
-    considered: Vec<StopLease>,
-}
-
-impl LeaseRequest {
-    /// Builds the request for `node` from the reports that the verdict was based on. Returns `None` unless
-    /// there is an active controller that grants leases.
-    pub fn new(node: i32, reports: &[NodeReport]) -> Option<LeaseRequest> {
-        let nodes = Nodes::of(reports, &[])?;
-        Some(LeaseRequest {
-            stop_lease: StopLease { node, incarnation: nodes.incarnation(node) },
-            grantor: nodes.active.id,
-            considered: nodes.active.stop_leases.clone()?,
-        })
-    }
+/// Builds the request for `node` from the reports that the verdict was based on. Returns `None` unless there is an
+/// active controller.
+pub(super) fn lease_request(node: i32, reports: &[NodeReport]) -> Option<LeaseRequest> {
+    let nodes = Nodes::of(reports, &[])?;
+    Some(LeaseRequest {
+        stop_lease: StopLease { node, incarnation: nodes.incarnation(node) },
+        grantor: nodes.active.id,
+        considered: nodes.active.stop_leases.clone(),
+    })
 }
 
 /// The leases that one controller knows, by node id, each with the time at which it expires.

@@ -6,9 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_explain::{
-    AwaitedDirectories, BrokerDiagnostics, ControllerDiagnostics, Node, NodeReport, StopLease,
-};
+use minikafka_report::{AwaitedDirectories, BrokerDiagnostics, ControllerDiagnostics, NodeReport, StopLease};
 
 use crate::{Partition, partition_key};
 
@@ -36,7 +34,7 @@ pub(super) struct Nodes<'a> {
 impl<'a> Nodes<'a> {
     /// Indexes the reports by node id. Returns `None` unless a controller is active in the newest term.
     pub(super) fn of(reports: &'a [NodeReport], shutting_down: &'a [i32]) -> Option<Self> {
-        let responses = || reports.iter().filter_map(|it| it.said.as_ref().ok());
+        let responses = || reports.iter().filter_map(|it| it.response.as_ref().ok());
         let brokers = responses().filter_map(|it| it.broker.as_ref()).map(|it| (it.id.0, it)).collect();
         let controllers: BTreeMap<_, _> =
             responses().filter_map(|it| it.controller.as_ref()).map(|it| (it.id.0, it)).collect();
@@ -45,15 +43,7 @@ impl<'a> Nodes<'a> {
         let active =
             controllers.values().copied().max_by_key(|it| (it.term, it.active)).filter(|it| it.active)?;
 
-        let queried_controllers = reports.iter().filter_map(|report| match &report.node {
-            Node::Controller(name) => name.parse().ok(),
-            Node::Broker(_) => None,
-        });
-        let voters = match &active.quorum {
-            Some(quorum) => quorum.voters.iter().map(|id| id.0).collect(),
-            // Release 0.2.0 reports no quorum. It has no observers, so every controller is a voter.
-            None => queried_controllers.chain(controllers.keys().copied()).collect(),
-        };
+        let voters = active.quorum.voters.iter().map(|id| id.0).collect();
         Some(Self { active, voters, controllers, brokers, shutting_down })
     }
 
@@ -64,7 +54,7 @@ impl<'a> Nodes<'a> {
 
     /// The ids of all brokers, voters and observers that the active controller knows.
     pub(super) fn ids(&self) -> BTreeSet<i32> {
-        let observers = self.active.quorum.iter().flat_map(|it| &it.observers).map(|id| id.0);
+        let observers = self.active.quorum.observers.iter().map(|id| id.0);
         let brokers = self.active.brokers.iter().map(|broker| broker.id.0);
         brokers.chain(self.voters.iter().copied()).chain(observers).collect()
     }
@@ -72,8 +62,8 @@ impl<'a> Nodes<'a> {
     /// Identifies the running process of a node.
     pub(super) fn incarnation(&self, id: i32) -> Option<u32> {
         match self.brokers.get(&id) {
-            Some(broker) => broker.service.incarnation,
-            None => self.controllers.get(&id)?.quorum.as_ref()?.incarnation,
+            Some(broker) => Some(broker.service.incarnation),
+            None => Some(self.controllers.get(&id)?.quorum.incarnation),
         }
     }
 
@@ -98,7 +88,7 @@ impl<'a> Nodes<'a> {
     /// Whether a controller has recently allowed the running process of this node to stop. See `lease.rs`.
     fn has_stop_lease(&self, node: i32) -> bool {
         let lease = StopLease { node, incarnation: self.incarnation(node) };
-        self.controllers.values().flat_map(|it| &it.stop_leases).any(|leases| leases.contains(&lease))
+        self.controllers.values().any(|it| it.stop_leases.contains(&lease))
     }
 
     fn is_broker_stopping(&self, id: i32) -> bool {
@@ -110,16 +100,14 @@ impl<'a> Nodes<'a> {
         let Some(voter) = self.controllers.get(&id) else { return Some(SILENT) };
         // Both the active controller and the voter itself must report that the voter is in sync. The active
         // controller may not have noticed yet that the voter has restarted, perhaps with an empty disk.
-        let is_in_sync_according_to = |reporter: &ControllerDiagnostics| match &reporter.quorum {
-            Some(quorum) => quorum.in_sync.contains(&voter.id),
-            None => voter.metadata_offset >= self.active.metadata_offset,
-        };
+        let is_in_sync_according_to =
+            |reporter: &ControllerDiagnostics| reporter.quorum.in_sync.contains(&voter.id);
         let is_in_sync = voter.term == self.active.term
             && is_in_sync_according_to(self.active)
             && is_in_sync_according_to(voter);
         first_doubt([
             // A node with both roles stops its broker first, so its controller is about to stop too.
-            (self.is_broker_stopping(id) || voter.quorum.as_ref().is_some_and(|it| it.stopping), STOPPING),
+            (self.is_broker_stopping(id) || voter.quorum.stopping, STOPPING),
             (voter.shortage.is_some(), NO_STORAGE),
             (!is_in_sync, OUT_OF_SYNC),
             (self.has_stop_lease(id), LEASED),

@@ -1,12 +1,13 @@
-use minikafka_explain::{
+use minikafka_model::{BrokerId, ControllerId, Mono, Term};
+use minikafka_report::{
     BrokerDiagnostics, ControllerDiagnostics, HungDisk, Node, NodeDiagnostics, NodeReport, QuorumDiagnostics,
     WaitingDuplicate,
 };
-use minikafka_model::{BrokerId, ControllerId, MetadataOffset, Mono, Term};
 use serde_json::{from_value, json};
 
 use super::RiskKind::{self, Duplicate, Leader, MinIsr, Quorum, Unknown};
-use super::{LeaseRequest, StopError, StopLeases, StopQuery, StopVerdict, safe_to_stop};
+use super::lease::lease_request;
+use super::{StopError, StopLeases, StopQuery, StopVerdict, safe_to_stop};
 use crate::{Metadata, Partition};
 
 const VOTERS: [i32; 3] = [101, 102, 103];
@@ -22,40 +23,40 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// The nodes report only what release 0.2.0 does.
-    fn old(voters: &[i32]) -> Self {
+    fn new(voters: &[i32]) -> Self {
+        let voter_ids = Vec::from_iter(voters.iter().copied().map(ControllerId));
+        let quorum = QuorumDiagnostics {
+            voters: voter_ids.clone(),
+            in_sync: voter_ids.clone(),
+            observers: vec![ControllerId(200)],
+            ..QuorumDiagnostics::default()
+        };
         let broker = |id| {
             let limits = json!({"request": 1, "batch": 1, "segment": 1});
-            from_value(json!({"id": id, "fenced": false, "limits": limits, "recent": []})).unwrap()
+            let report = json!({
+                "id": id, "fenced": false, "limits": limits, "recent": [], "blocked_repairs": [], "failed_writes": [],
+                "throttled_clients": [], "troubled_partitions": [], "below_min_isr": [], "offline_leaders": {},
+                "refused_topics": {}, "service": minikafka_report::ServiceDiagnostics::default(),
+            });
+            from_value(report).unwrap()
         };
         let sessions =
             [1, 2, 3].map(|id| json!({"id": id, "fenced": false, "heard_ms_ago": 1, "session_left_ms": 9}));
         let controller = |id: &i32| {
             let report = json!({
                 "id": id, "active": *id == voters[0], "term": 1, "voters": voters.len(),
-                "metadata_offset": 9, "brokers": sessions,
+                "metadata_offset": 9, "brokers": sessions, "quorum": quorum, "refused_nodes": [],
+                "waiting_duplicates": [], "stop_leases": [], "metadata_followers": [],
             });
             from_value(report).unwrap()
         };
         let mut cluster = Self {
-            voters: voters.iter().copied().map(ControllerId).collect(),
+            voters: voter_ids,
             brokers: (1..=3).map(broker).collect(),
             controllers: voters.iter().map(controller).collect(),
             metadata: Metadata { offset: Some(9), ..Metadata::default() },
         };
         cluster.assign(&[1, 2, 3], &[1, 2, 3], 2);
-        cluster
-    }
-
-    fn new(voters: &[i32]) -> Self {
-        let mut cluster = Self::old(voters);
-        let quorum = QuorumDiagnostics {
-            voters: cluster.voters.clone(),
-            in_sync: cluster.voters.clone(),
-            observers: vec![ControllerId(200)],
-            ..QuorumDiagnostics::default()
-        };
-        cluster.controllers.iter_mut().for_each(|it| it.quorum = Some(quorum.clone()));
         cluster
     }
 
@@ -77,14 +78,14 @@ impl Cluster {
     }
 
     fn quorum(&mut self, reporter: usize) -> &mut QuorumDiagnostics {
-        self.controllers[reporter].quorum.as_mut().unwrap()
+        &mut self.controllers[reporter].quorum
     }
 
     fn reports(&self) -> Vec<NodeReport> {
-        let report = |node, said: Option<NodeDiagnostics>| NodeReport {
+        let report = |node, response: Option<NodeDiagnostics>| NodeReport {
             node,
             age_ms: 0,
-            said: said.ok_or_else(String::new),
+            response: response.ok_or_else(String::new),
             address_faults: Vec::new(),
         };
         let brokers = (1..=3).map(BrokerId).map(|id| {
@@ -181,7 +182,6 @@ fn an_isr_member_in_doubt_does_not_count() {
 #[test]
 fn a_voter_in_doubt_does_not_count() {
     let new = |change| Cluster::new(&VOTERS).with(change);
-    let old = |change| Cluster::old(&VOTERS).with(change);
     for (cluster, doubt) in [
         (new(|it| it.controllers.truncate(2)), "does not respond"),
         (new(|it| it.quorum(0).in_sync.truncate(2)), "is not in sync"),
@@ -190,8 +190,6 @@ fn a_voter_in_doubt_does_not_count() {
         (new(|it| it.quorum(2).stopping = true), "is shutting down"),
         (new(|it| it.metadata.shutting_down = vec![103]), "is shutting down"),
         (new(|it| it.controllers[2].shortage = Some("full".into())), "is short of storage"),
-        (old(|it| it.controllers.truncate(2)), "does not respond"),
-        (old(|it| it.controllers[2].metadata_offset = Some(MetadataOffset(8))), "is not in sync"),
     ] {
         cluster.assert_waits(102, Quorum, &format!("controller 103 {doubt}"));
         assert_eq!([cluster.risks(103), cluster.risks(1)], [[], []], "{doubt}");
@@ -259,9 +257,7 @@ fn an_unknown_id_is_an_error() {
 #[test]
 fn a_lease_holds_back_only_conflicting_stops_until_its_node_has_restarted() {
     let mut cluster = Cluster::new(&VOTERS);
-    assert_eq!(LeaseRequest::new(1, &cluster.reports()), None, "an older release grants none");
-    cluster.controllers[0].stop_leases = Some(Vec::new());
-    let [first, second] = [1, 2].map(|node| LeaseRequest::new(node, &cluster.reports()).unwrap());
+    let [first, second] = [1, 2].map(|node| lease_request(node, &cluster.reports()).unwrap());
 
     let mut leases = StopLeases::default();
     assert!(leases.take(Mono(0), first.grantor, &first));
@@ -269,9 +265,9 @@ fn a_lease_holds_back_only_conflicting_stops_until_its_node_has_restarted() {
     assert_eq!(leases.current(Mono(0).after(std::time::Duration::from_secs(10))), []);
 
     // A standby's copy is enough.
-    cluster.controllers[1].stop_leases = Some(leases.current(Mono(0)));
+    cluster.controllers[1].stop_leases = leases.current(Mono(0));
     assert_eq!([1, 2, 101].map(|node| cluster.risks(node)), [vec![], vec![(MinIsr, false)], vec![]]);
-    cluster.brokers[0].service.incarnation = Some(7);
+    cluster.brokers[0].service.incarnation = 7;
     assert_eq!(cluster.risks(2), []);
 }
 

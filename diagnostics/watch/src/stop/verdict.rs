@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_explain::some_names;
-use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The most partitions that one risk lists.
@@ -68,16 +67,6 @@ impl StopQuery {
     pub fn is_planned(self) -> bool {
         self.takes_lease || self.waits
     }
-}
-
-/// Tells a broker that `stopping_broker` is about to stop.
-///
-/// With `minikafka.replica.straggler.ms`, a leader keeps slow followers (*stragglers*) out of its ISRs for a
-/// while. After this announcement it lets them return, because the stop may need them. The response says
-/// whether the stop should wait for such a follower.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StopAnnouncement {
-    pub stopping_broker: BrokerId,
 }
 
 /// Whether a node is safe to stop, and if not, why.

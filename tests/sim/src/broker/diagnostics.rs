@@ -1,10 +1,10 @@
 //! What a broker reports to `explain`.
 
-use minikafka_explain::{
-    BrokerDiagnostics, FollowerDiagnostics, IsrChange, Limits, PartitionDiagnostics, ReplicaDiagnostics, Role,
-};
 use minikafka_model::{Mono, TopicPartition};
 use minikafka_replication::{Progress, RoleName, fetches_to_log_end};
+use minikafka_report::{
+    BrokerDiagnostics, FollowerDiagnostics, IsrChange, Limits, PartitionDiagnostics, ReplicaDiagnostics, Role,
+};
 
 use super::{Broker, Hosted};
 

@@ -23,14 +23,14 @@ use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
 use minikafka_replication::{BrokerLifecycle, Effect, PlannedStop, ReplicaEvent, StreamId};
 use minikafka_storage::{DirectoryError, SimDisk};
+pub(crate) use runtime::Hosted;
+use runtime::{Deferred, SimRuntime};
 
 use crate::context::{Context, Input, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{Message, Node};
 use crate::setup::{Bug, cluster_id};
 use crate::timeouts::Timeouts;
-pub(crate) use runtime::Hosted;
-use runtime::{Deferred, SimRuntime};
 
 pub(crate) struct Broker {
     cx: Rc<Context>,
@@ -205,7 +205,7 @@ impl Broker {
             Effect::ProposeIsr(proposal) => self.alter_partition(at, proposal),
             // Proposals are sent at once, so none is waiting to be withdrawn.
             Effect::WithdrawIsr => {}
-            Effect::AskChanged => {
+            Effect::FetchStateChanged => {
                 let delay = self.cx.millis(0..self.cx.pick(&[1, 1, 100]));
                 self.cx.after(delay, Timer::UpdateFetcher(at));
             }

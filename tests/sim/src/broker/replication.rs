@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use minikafka_explain::{Fetching, StreamDiagnostics, StreamPace, StreamTimes};
+use minikafka_explain::StreamTimes;
 use minikafka_log_manager::Runtime;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use minikafka_replication::{
     Bounds, Effect, FetchLimits, FetchResponse, Fetched, FollowerFetch, FollowerFetchResult, FollowerSession,
     LeaderSession, Next, NotServed, Served, StreamId,
 };
+use minikafka_report::{Fetching, StreamDiagnostics, StreamPace};
 use minikafka_storage::EpochCheckpoint;
 
 use super::Broker;
@@ -223,7 +224,7 @@ impl Broker {
         let current = self.rt.get(at).is_some_and(|it| it.instance == handle.instance);
         let Some(fetcher) = self.streams.fetchers.get_mut(&leader).filter(|_| current) else { return };
         fetcher.session.next(at, next);
-        if let (Next::AskBounds { leader_epoch, generation, .. }, Some(stream)) = (next, fetcher.stream) {
+        if let (Next::RequestBounds { leader_epoch, generation, .. }, Some(stream)) = (next, fetcher.stream) {
             self.cx.send(Node::Broker(leader), Message::GetBounds { stream, at, leader_epoch, generation });
         }
     }

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use minikafka_explain::{Cause, Explanation, Outcome, PartitionQuery, diagnose};
+use minikafka_explain::{Cause, Explanation, Outcome, diagnose};
 use minikafka_history::RecordId;
 use minikafka_model::{Mono, TopicPartition};
 use minikafka_replication::{Acks, StreamId};
+use minikafka_report::PartitionQuery;
 
 use super::{POLL_INTERVAL, reports};
 use crate::cluster::{Cluster, PROBER};

@@ -1,10 +1,10 @@
 //! Collects the state of all nodes, as `minikafka explain` does.
 
-use minikafka_explain::{
-    self as explain, BrokerLiveness, ControllerDiagnostics, NodeDiagnostics, NodeReport, PartitionDiagnostics,
-};
 use minikafka_metadata::Image;
 use minikafka_model::{ControllerId, TopicPartition};
+use minikafka_report::{
+    BrokerLiveness, ControllerDiagnostics, NodeDiagnostics, NodeReport, PartitionDiagnostics,
+};
 
 use crate::cluster::Cluster;
 use crate::message::Node;
@@ -12,18 +12,19 @@ use crate::timeouts::Timeouts;
 
 /// A node responds unless it is down or paused.
 pub(crate) fn collect(cluster: &Cluster, at: TopicPartition) -> Vec<NodeReport> {
-    let brokers = cluster.broker_ids.iter().map(|id| (Node::Broker(*id), explain::Node::Broker(*id)));
+    let brokers =
+        cluster.broker_ids.iter().map(|id| (Node::Broker(*id), minikafka_report::Node::Broker(*id)));
     let controllers = cluster
         .controller_ids
         .iter()
-        .map(|id| (Node::Controller(*id), explain::Node::Controller(id.to_string())));
+        .map(|id| (Node::Controller(*id), minikafka_report::Node::Controller(id.to_string())));
     let report = |(address, node)| {
         let responds = cluster.is_running(address) && cluster.machines[&address].paused.is_none();
         NodeReport {
             node,
             age_ms: 0,
             address_faults: Vec::new(),
-            said: if responds { Ok(state(cluster, address, at)) } else { Err("no response".to_owned()) },
+            response: if responds { Ok(state(cluster, address, at)) } else { Err("no response".to_owned()) },
         }
     };
     brokers.chain(controllers).map(report).collect()
@@ -77,10 +78,10 @@ fn controller(cluster: &Cluster, id: ControllerId, at: TopicPartition) -> Option
         partition: partition(engine.image(), at),
         brokers: brokers.collect(),
         shortage: engine.shortage(),
-        quorum: None,
+        quorum: minikafka_report::QuorumDiagnostics::default(),
         refused_nodes: Vec::new(),
         waiting_duplicates: Vec::new(),
-        stop_leases: None,
+        stop_leases: Vec::new(),
         // The streams of a process close when it exits.
         metadata_followers: cluster
             .broker_ids

@@ -15,17 +15,18 @@ mod promises;
 use std::rc::Rc;
 use std::time::Duration;
 
-use minikafka_explain::{PartitionQuery, Query};
+use faults::Faults;
+use minikafka_explain::Query;
 use minikafka_model::{BrokerId, Mono};
+use minikafka_report::PartitionQuery;
+use opening::Opening;
+use promises::Promises;
 
 use crate::admin::{self, ARCHIVE, EVENTS};
 use crate::cluster::Cluster;
 use crate::context::Checked;
 use crate::faults::{Action, Injector};
 use crate::setup::ms;
-use faults::Faults;
-use opening::Opening;
-use promises::Promises;
 
 const TWO_HEARTBEATS: Duration = ms(4000);
 const POLL_INTERVAL: Duration = ms(50);

@@ -6,10 +6,13 @@ use std::task::{Context, Poll, Waker};
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
-use minikafka_explain::{self as explain, CleanupSettings, LogEvidence, PartitionQuery, Query, Step};
+use minikafka_explain::Query;
 use minikafka_model::{BrokerId, ControllerId, TraceId};
-use minikafka_watch::collect::queries::{BrokerQuery, LedLogs, LedTopic, RelayedQuery, Versioned};
-use minikafka_watch::collect::{self, NoResponse, NodeClient, Reply, TracedSpan, encode};
+use minikafka_report::{
+    BrokerQuery, CleanupSettings, LedLogs, LedTopic, LogEvidence, NoResponse, NodeClient, PartitionQuery,
+    RelayedQuery, Reply, Step, TracedSpan, Versioned, encode,
+};
+use minikafka_watch::collect::{self};
 use serde_json::Value;
 
 use super::faults::Faults;
@@ -26,7 +29,7 @@ const TIMEOUT_MS: u64 = 500;
 
 /// The collector's side. It queues each call, and [`explain`] completes them between two polls.
 struct Client {
-    nodes: Vec<explain::Node>,
+    nodes: Vec<minikafka_report::Node>,
     asked: BrokerId,
     calls: Mutex<Vec<Call>>,
 }
@@ -46,16 +49,16 @@ impl Client {
 }
 
 impl NodeClient for Client {
-    fn nodes(&self) -> Vec<explain::Node> {
+    fn nodes(&self) -> Vec<minikafka_report::Node> {
         self.nodes.clone()
     }
 
-    fn query<'a>(&'a self, node: &'a explain::Node, query: &'a str) -> BoxFuture<'a, Reply<String>> {
+    fn query<'a>(&'a self, node: &'a minikafka_report::Node, query: &'a str) -> BoxFuture<'a, Reply<String>> {
         self.call(Some((simulated(node), query.to_owned())))
     }
 
-    fn own_node(&self) -> Option<explain::Node> {
-        Some(explain::Node::Broker(self.asked))
+    fn own_node(&self) -> Option<minikafka_report::Node> {
+        Some(minikafka_report::Node::Broker(self.asked))
     }
 
     fn pause(&self) -> BoxFuture<'_, Option<u64>> {
@@ -64,7 +67,7 @@ impl NodeClient for Client {
 
     fn steps<'a>(
         &'a self,
-        _: &'a explain::Node,
+        _: &'a minikafka_report::Node,
         _: TraceId,
         _: &'a [TracedSpan],
     ) -> BoxFuture<'a, Vec<Step>> {
@@ -72,10 +75,12 @@ impl NodeClient for Client {
     }
 }
 
-fn simulated(node: &explain::Node) -> Node {
+fn simulated(node: &minikafka_report::Node) -> Node {
     match node {
-        explain::Node::Broker(id) => Node::Broker(*id),
-        explain::Node::Controller(name) => Node::Controller(ControllerId(name.parse().expect("it is an id"))),
+        minikafka_report::Node::Broker(id) => Node::Broker(*id),
+        minikafka_report::Node::Controller(name) => {
+            Node::Controller(ControllerId(name.parse().expect("it is an id")))
+        }
     }
 }
 
@@ -88,8 +93,9 @@ pub(super) fn explain(
 ) -> Checked<Value> {
     let cluster = &injector.cluster;
     let image = cluster.broker(asked).ok_or("the broker is down")?.image.clone();
-    let brokers = cluster.broker_ids.iter().map(|id| explain::Node::Broker(*id));
-    let controllers = cluster.controller_ids.iter().map(|id| explain::Node::Controller(id.to_string()));
+    let brokers = cluster.broker_ids.iter().map(|id| minikafka_report::Node::Broker(*id));
+    let controllers =
+        cluster.controller_ids.iter().map(|id| minikafka_report::Node::Controller(id.to_string()));
     let client = Client { nodes: brokers.chain(controllers).collect(), asked, calls: Mutex::default() };
 
     let mut response = collect::explain(&client, &image, query);
@@ -153,7 +159,7 @@ fn answer(cluster: &Cluster, node: Node, query: &str) -> Option<String> {
         state.broker.iter_mut().for_each(|broker| (broker.partition, broker.replica) = (None, None));
         state.controller.iter_mut().for_each(|controller| controller.partition = None);
     }
-    Some(encode(&Versioned { release: None, max_level: 0, address_faults: Vec::new(), state }))
+    Some(encode(&Versioned { release: String::new(), max_level: 0, address_faults: Vec::new(), state }))
 }
 
 fn led_logs(cluster: &Cluster, broker: BrokerId) -> LedLogs {

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 /// The workspace crates that each crate may depend on, directly or transitively.
 ///
 /// `node` depends on `storage` to implement its `Disk` trait for the operating system. In `model` that trait
-/// would add I/O to a crate of plain types, and it is too small for a crate of its own. It depends on `explain` for
-/// the warnings about risky settings. The command line uses `storage` directly to dump log files.
+/// would add I/O to a crate of plain types, and it is too small for a crate of its own. The command line uses `storage`
+/// directly to dump log files.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("wire", &["model"]),
@@ -16,20 +16,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("raft", &["model"]),
     ("control", &["model", "metadata"]),
     ("replication", &["model", "storage", "metadata"]),
-    ("explain", &["model"]),
+    ("report", &["model"]),
+    ("explain", &["model", "report"]),
     ("history", &["model"]),
     ("coordinator", &["model", "storage", "metadata", "replication"]),
     ("group", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
     ("transaction", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
-    ("watch", &["model", "metadata", "explain"]),
+    ("watch", &["model", "metadata", "report", "explain"]),
     ("request-rules", &["model", "wire"]),
-    ("lab", &["model", "wire", "metadata", "explain", "watch", "request-rules"]),
+    ("lab", &["model", "wire", "metadata", "report", "explain", "watch", "request-rules"]),
     (
         "lab-engine",
         &[
             "model",
             "security",
             "metadata",
+            "report",
             "explain",
             "watch",
             "request-rules",
@@ -47,6 +49,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "model",
             "security",
             "metadata",
+            "report",
             "explain",
             "watch",
             "request-rules",
@@ -63,14 +66,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("quorum", &["model", "storage", "metadata", "control", "raft"]),
     ("log-manager", &["model", "storage", "metadata", "replication"]),
-    ("cluster", &["model", "explain", "security", "storage", "node"]),
-    ("chaos", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "history"]),
+    ("cluster", &["model", "report", "explain", "security", "storage", "node"]),
+    (
+        "chaos",
+        &[
+            "model", "report", "explain", "security", "wire", "storage", "node", "client", "cluster",
+            "history",
+        ],
+    ),
     (
         "check",
         &[
             "model",
             "security",
             "metadata",
+            "report",
             "explain",
             "watch",
             "request-rules",
@@ -86,31 +96,40 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "command",
         ],
     ),
-    ("command", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "codec"]),
+    (
+        "command",
+        &["model", "report", "explain", "security", "wire", "storage", "node", "client", "cluster", "codec"],
+    ),
     (
         "bench",
-        &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "command", "codec"],
+        &[
+            "model", "report", "explain", "security", "wire", "storage", "node", "client", "cluster",
+            "command", "codec",
+        ],
     ),
     (
         "kafka-tools",
         &[
             "model", "security", "wire", "storage", "metadata", "control", "node", "client", "cluster",
-            "command", "codec", "bench", "explain", "raft", "quorum",
+            "command", "codec", "bench", "report", "explain", "raft", "quorum",
         ],
     ),
     ("codec", &["model", "wire", "security"]),
     ("security", &["model"]),
-    ("node", &["model", "security", "storage", "explain"]),
-    ("proto", &["model", "storage", "node", "security", "metadata", "explain", "watch"]),
+    ("node", &["model", "security", "storage"]),
+    ("proto", &["model", "metadata"]),
+    ("rpc", &["model", "security", "storage", "metadata", "report", "proto", "node"]),
     (
         "broker",
         &[
             "model",
             "security",
+            "report",
             "explain",
             "watch",
             "request-rules",
             "proto",
+            "rpc",
             "node",
             "wire",
             "storage",
@@ -125,8 +144,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "controller",
         &[
-            "model", "security", "explain", "watch", "proto", "node", "storage", "metadata", "control",
-            "raft", "quorum",
+            "model", "security", "report", "explain", "watch", "proto", "rpc", "node", "storage", "metadata",
+            "control", "raft", "quorum",
         ],
     ),
     ("client", &["model", "security", "wire"]),
@@ -135,6 +154,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "model",
             "security",
+            "report",
             "explain",
             "client",
             "broker",
@@ -174,6 +194,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "transaction",
             "history",
+            "report",
             "explain",
             "watch",
         ],
@@ -276,6 +297,16 @@ fn sans_io_crates_use_no_io_libraries() {
             }
         }
     }
+}
+
+#[test]
+fn core_and_diagnostics_ban_the_same_io() {
+    let bans = |directory: &str| {
+        let text =
+            std::fs::read_to_string(root().join(directory).join("clippy.toml")).expect("a list of bans");
+        Vec::from_iter(text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned))
+    };
+    assert_eq!(bans("core"), bans("diagnostics"));
 }
 
 pub(crate) fn sources(directory: &Path, found: &mut Vec<PathBuf>) {

@@ -6,23 +6,19 @@
 //! An overloaded machine moves leaders too. The run therefore fails only if a leader of the `archive` topic
 //! moves in two of up to four attempts. An attempt does not count if a timer of this process fired 500 ms or
 //! more late, which indicates overload.
-//!
-//! Nodes older than 0.4.0 cannot simulate a sleep or a disk stall. The run then skips both with a warning, or
-//! ends as inconclusive if `--only` selected them.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::{try_join, try_join_all};
 use minikafka_client::PartitionView;
-use minikafka_cluster::{HttpError, Node, Signal};
+use minikafka_cluster::{Node, Signal};
 use minikafka_node::{Action, Clock, ClockOffset, Direction, FaultKind as Traffic, FaultSpec};
 use serde::de::IgnoredAny;
 
 use super::maintenance::{Attempt, MAX_BASELINE};
 use super::{Injector, sleep_ms};
 use crate::error::Error;
-use crate::event::Event;
 use crate::fault::{Fault, OrdinaryEvent, Shutdown};
 use crate::health::{Monitor, poll};
 use crate::topics::ARCHIVE;
@@ -36,27 +32,17 @@ const STARVED_SLICES: usize = 10;
 const SETTLE_MS: u64 = 1500;
 
 impl Injector<'_> {
-    /// Performs an event on a healthy cluster. An event that the nodes do not support is skipped, or is an
-    /// error with `--only`.
+    /// Performs an event on a healthy cluster.
     pub(super) async fn ordinary_event(&self, fault: &Fault, event: OrdinaryEvent) -> Result<(), Error> {
         self.monitor.wait_until_healthy().await?;
         self.record_fault(fault, None);
 
-        let result = match event {
+        match event {
             OrdinaryEvent::Sleep { .. } | OrdinaryEvent::StallDisk { .. } => self
                 .repeat_if_disrupted(async || Box::pin(self.perform_and_watch_leaders(event)).await)
                 .await
                 .map(drop),
             _ => Box::pin(self.perform_event(event)).await,
-        };
-        let is_optional = self.monitor.workload.options.only.is_empty();
-        match result {
-            Err(Error::Inject(HttpError::Status { status: 400 | 404, .. })) if is_optional => {
-                let message = &format!("skipped, because the nodes' program is too old for it: {fault}");
-                (self.report)(&Event::Warning { message });
-                Ok(())
-            }
-            result => result,
         }
     }
 

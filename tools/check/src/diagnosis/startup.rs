@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use minikafka_explain::ClientActivity;
 use minikafka_model::ErrorCode;
+use minikafka_report::ClientActivity;
 use minikafka_request_rules::LoggedRequest;
 
 use crate::options::Options;

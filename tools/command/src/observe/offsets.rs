@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 
 use minikafka_explain::observed::{ObservedPartition, OffsetsSample};
-use minikafka_explain::{EvidenceKind, RecordAges, Subject};
+use minikafka_explain::{EvidenceKind, Subject};
 use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_report::RecordAges;
 use minikafka_wire::ApiKey;
 use minikafka_wire::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionResponse,

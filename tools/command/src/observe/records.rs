@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_explain::EvidenceKind::Logs;
 use minikafka_explain::observed::{Denial, positions_to_fetch};
-use minikafka_explain::{LogPosition, some_names};
+use minikafka_explain::some_names;
 use minikafka_model::BrokerId;
 use minikafka_model::batch::BatchHeader;
+use minikafka_report::LogPosition;
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionResponse};
 
 use super::collector::Collector;

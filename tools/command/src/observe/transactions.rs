@@ -9,10 +9,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_explain::EvidenceKind::Transactions;
+use minikafka_explain::Stability;
 use minikafka_explain::observed::{Denial, TransactionalIds};
-use minikafka_explain::{CoordinatedTransaction, LoggedTransaction, Stability};
 use minikafka_model::acl::{Permission, ResourceType, WILDCARD};
 use minikafka_model::{BrokerId, ErrorCode, Offset, ProducerId};
+use minikafka_report::{CoordinatedTransaction, LoggedTransaction};
 use minikafka_wire::describe_acls::DescribeAclsRequest;
 use minikafka_wire::describe_producers::{DescribeProducersRequest, RequestTopic};
 use minikafka_wire::describe_transactions::{DescribeTransactionsRequest, DescribedTransaction};

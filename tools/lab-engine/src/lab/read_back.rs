@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{Offset, Start};
-use minikafka_explain::Role;
 use minikafka_lab::ProducerConfig;
+use minikafka_report::Role;
 use tokio::time::timeout;
 
 use crate::agent::POLL_TIMEOUT;

@@ -1,8 +1,9 @@
 //! Lists the clients of all brokers with their warnings and failed writes.
 
-use minikafka_explain::{ClientList, FailedWrites, ListedClient, StalledWrites};
+use minikafka_explain::{ClientList, ListedClient};
 use minikafka_lab_engine::{Error, Hub};
 use minikafka_model::BrokerId;
+use minikafka_report::{FailedWrites, StalledWrites};
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::Serialize;
 

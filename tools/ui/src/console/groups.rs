@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_client::{ErrorCode, GroupDescription, ResetTo};
-use minikafka_explain::{CoordinatorDiagnostics, Finding, Findings};
+use minikafka_explain::{Finding, Findings};
 use minikafka_lab_engine::{Error, GroupLag, Hub, POLL_TIMEOUT, Sample, State, led};
 use minikafka_model::group::{GroupType, MemberStatus, Rebalance};
 use minikafka_model::{Offset, WallMs};
+use minikafka_report::CoordinatorDiagnostics;
 use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

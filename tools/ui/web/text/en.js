@@ -787,7 +787,6 @@ export const en = {
   "findings.comma": ", ",
   "findings.not_checked": "Not checked",
   "findings.no_response": "No broker has responded to the query.",
-  "findings.old_node": "The broker runs an older release, which checks less.",
   "findings.missing": "Missing: {kinds}.",
   original: "English original",
   "evidence.nodes": "reports of nodes",

@@ -776,7 +776,6 @@ export const zh = {
   "findings.comma": "、",
   "findings.not_checked": "未检查",
   "findings.no_response": "没有 broker 响应这次查询。",
-  "findings.old_node": "该 broker 的版本较旧，检查的内容较少。",
   "findings.missing": "缺少：{kinds}。",
   original: "英文原文",
   "evidence.nodes": "节点的报告",

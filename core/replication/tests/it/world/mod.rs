@@ -158,7 +158,7 @@ impl World {
                 }
                 Effect::SaveEpochs(checkpoint) => checkpoint.run().expect("written"),
                 Effect::RemoveFiles(_) | Effect::SyncDue(_) => {}
-                Effect::AskChanged => {
+                Effect::FetchStateChanged => {
                     self.fetches.remove(&id);
                     if let Some(fetch) = self.replica(id).restart_fetch() {
                         self.fetches.insert(id, fetch);
@@ -183,15 +183,15 @@ impl World {
     /// Performs the fetcher step that replica `id` returned.
     fn follow(&mut self, id: BrokerId, next: Next) {
         match next {
-            Next::Ask(fetch) => {
+            Next::Fetch(fetch) => {
                 self.fetches.insert(id, fetch);
             }
-            Next::AskAt(fetch, at) => {
+            Next::FetchAt(fetch, at) => {
                 self.print(format!("{id} fetches again in {} ms", at.since(self.now).as_millis()));
                 self.fetches.insert(id, fetch);
             }
             Next::Held => {}
-            Next::AskBounds { leader, leader_epoch, generation } => {
+            Next::RequestBounds { leader, leader_epoch, generation } => {
                 let bounds =
                     self.replica(leader).bounds_for_follower(leader_epoch).map_err(|refused| refused.code());
                 self.print(format!("{id} requests the bounds of {leader}: {bounds:?}"));

@@ -127,7 +127,9 @@ impl World {
             "drop" => {
                 self.responses.remove(&line.broker(1));
             }
-            "reconnect" => self.perform(line.broker(1), vec![minikafka_replication::Effect::AskChanged]),
+            "reconnect" => {
+                self.perform(line.broker(1), vec![minikafka_replication::Effect::FetchStateChanged])
+            }
             "hold-epochs" => self.hold_epochs = true,
             "epochs" => {
                 if let Some((id, leader_epoch)) = self.unwritten.pop_front() {

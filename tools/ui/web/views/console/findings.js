@@ -27,16 +27,16 @@ import { commandLine, icon, nodeText, original, withCode } from "../widgets.js";
  *   A fault and all that follows from it, in English.
  */
 /**
- * @typedef {object} Diagnosis The response of `/v1/explain`. A node before 0.5.0 has none of the optional fields.
+ * @typedef {object} Diagnosis The response of `/v1/explain`.
  * @property {string} cause
  * @property {string} text
- * @property {Finding[]} [findings] The worst comes first, and the notes last.
- * @property {string | null} [opening] The code of the first of `reading_order`, if that is the answer.
- * @property {number[]} [reading_order] Indexes of `findings`. A node before 0.6.0 has neither.
- * @property {Incident[]} [incidents]
- * @property {number} [omitted_findings]
- * @property {string[]} [checked]
- * @property {{evidence: string, steps: string[], reason: string}[]} [not_checked]
+ * @property {Finding[]} findings The worst comes first, and the notes last.
+ * @property {string | null} opening The code of the first of `reading_order`, if that is the answer.
+ * @property {number[]} reading_order Indexes of `findings`.
+ * @property {Incident[]} incidents
+ * @property {number} omitted_findings
+ * @property {string[]} checked
+ * @property {{evidence: string, steps: string[], reason: string}[]} not_checked
  */
 
 /** The findings below the headline that need no click. */
@@ -59,10 +59,10 @@ export function bodyOf(finding, part) {
 const isProblem = (finding) => finding.severity === "problem";
 
 /** @param {Diagnosis | null} diagnosis */
-export const problems = (diagnosis) => diagnosis?.findings?.filter(isProblem) ?? [];
+export const problems = (diagnosis) => diagnosis?.findings.filter(isProblem) ?? [];
 
 /** @param {Diagnosis} diagnosis The order of the command, and then the routine notes. */
-function inReadingOrder({ findings = [], reading_order = [] }) {
+function inReadingOrder({ findings, reading_order }) {
   return [...new Set([...reading_order.map((index) => findings[index]), ...findings])];
 }
 
@@ -70,14 +70,14 @@ function inReadingOrder({ findings = [], reading_order = [] }) {
 const openingOf = (diagnosis) => (diagnosis.opening ? inReadingOrder(diagnosis) : problems(diagnosis))[0];
 
 /** @param {Diagnosis} diagnosis A node never tries the advertised addresses, so that gap says nothing. */
-const gaps = (diagnosis) => diagnosis.not_checked?.filter((it) => it.evidence !== "addresses") ?? [];
+const gaps = (diagnosis) => diagnosis.not_checked.filter((it) => it.evidence !== "addresses");
 
 /** @param {Diagnosis} diagnosis */
 const isComplete = (diagnosis) => diagnosis.cause !== "not_checked" && !gaps(diagnosis).length;
 
 /** @param {Diagnosis | null} diagnosis Whether all was checked, and no problem found. Nothing else may be green. */
 export const isClean = (diagnosis) =>
-  !!diagnosis?.findings && isComplete(diagnosis) && !problems(diagnosis).length;
+  !!diagnosis && isComplete(diagnosis) && !problems(diagnosis).length;
 
 /** @param {Iterable<string>} steps */
 const stepNames = (steps) => [...steps].map((it) => term("record_step", it)).join(t("findings.comma"));
@@ -109,13 +109,8 @@ const headline = (tone, title, ...body) =>
 function headlineOf(diagnosis) {
   const english = h("p", {}, nodeText(diagnosis.text));
   const text = original(english) || english;
-  if (!diagnosis.findings) {
-    const tone = diagnosis.cause === "nothing" ? "idle" : "warn";
-    return headline(tone, t("findings.partly"), english, h("p", {}, t("findings.old_node")));
-  }
-
   const opening = openingOf(diagnosis);
-  const incident = diagnosis.incidents?.[opening?.incident ?? -1];
+  const incident = diagnosis.incidents[opening?.incident ?? -1];
   if (incident && language() !== "zh") return headline("bad", summaryOf(opening), ...story(incident));
   if (opening) {
     const seen = h("p", {}, bodyOf(opening, "seen"), " ", bodyOf(opening, "effect"));
@@ -123,7 +118,7 @@ function headlineOf(diagnosis) {
     return headline(tone, summaryOf(opening), seen, ...remedy(opening));
   }
 
-  const { checked = [], findings } = diagnosis;
+  const { checked, findings } = diagnosis;
   const steps = checked.length > 0 && h("p", {}, t("findings.checked", { steps: stepNames(checked) }));
   if (!isComplete(diagnosis)) return headline("idle", t("findings.partly"), text, steps);
   // Even a routine note may be what the user looks for.

@@ -21,7 +21,7 @@ pub struct NodeReport {
     /// The maximum age of the report.
     pub age_ms: u64,
     /// The node's state, or the reason the query failed.
-    pub said: Result<NodeDiagnostics, String>,
+    pub response: Result<NodeDiagnostics, String>,
     /// The addresses at which this node fails to reach other nodes. If the query could not reach this node,
     /// the list holds the fault of this node's own address instead.
     pub address_faults: Vec<AddressFault>,
@@ -38,14 +38,14 @@ pub enum Node {
 
 impl Node {
     /// The inverse of `to_string`.
-    pub(crate) fn parse(text: &str) -> Option<Node> {
+    pub fn parse(text: &str) -> Option<Node> {
         match text.split_once(' ')? {
             ("broker", id) => id.parse().ok().map(|id| Node::Broker(BrokerId(id))),
             (_, name) => Some(Node::Controller(name.to_owned())),
         }
     }
 
-    pub(crate) fn broker_id(&self) -> Option<BrokerId> {
+    pub fn broker_id(&self) -> Option<BrokerId> {
         match self {
             Node::Broker(id) => Some(*id),
             Node::Controller(_) => None,
@@ -108,47 +108,35 @@ pub struct BrokerDiagnostics {
     /// Events for the answer's details: repairs, lost records, recent failed writes and injected faults.
     pub recent: Vec<Recent>,
     /// Why it cannot append, if it lacks disk space or file descriptors.
-    #[serde(default)]
     pub shortage: Option<String>,
     /// Some of its partitions whose repair is blocked, as `topic-partition`.
-    #[serde(default)]
     pub blocked_repairs: Vec<String>,
     /// The writes of real clients to any partition of the topic that failed just now.
-    #[serde(default)]
     pub failed_writes: Vec<FailedWrites>,
     /// The producers and consumers of the topic that a quota throttles.
-    #[serde(default)]
     pub throttled_clients: Vec<ThrottledClient>,
     /// The defaults with which a write would create the topic, if it is missing.
-    #[serde(default)]
     pub auto_creation: Option<AutoCreation>,
     /// Some partitions of the topic whose local replica is offline, has a blocked repair or a slow disk, or
     /// waits for a follower.
-    #[serde(default)]
     pub troubled_partitions: Vec<i32>,
     /// In a query of the cluster: the partitions that it leads with too small an ISR, as `topic-partition`.
-    #[serde(default)]
     pub below_min_isr: Vec<String>,
     /// In a query of the cluster: some partitions that it leads with an offline replica, as
     /// `topic-partition`, and why.
-    #[serde(default)]
     pub offline_leaders: BTreeMap<String, String>,
     /// Set while a disk operation hangs.
-    #[serde(default)]
     pub hung_disk: Option<HungDisk>,
     /// By topic name: why the broker has just failed to create the queried topic or an internal topic.
-    #[serde(default)]
     pub refused_topics: BTreeMap<String, String>,
     /// The state that decides whether it could take over from another broker. Its maps are complete only in
-    /// the response to [`PartitionQuery::all_replicas`](crate::PartitionQuery::all_replicas). Version 0.2.0
-    /// does not send this field.
-    #[serde(default)]
+    /// the response to [`PartitionQuery::all_replicas`](crate::PartitionQuery::all_replicas).
     pub service: ServiceDiagnostics,
 }
 
 impl BrokerDiagnostics {
     /// Why it serves no clients, although it responds.
-    pub(crate) fn unready_reason(&self) -> Option<&'static str> {
+    pub fn unready_reason(&self) -> Option<&'static str> {
         if self.service.stopping {
             Some("stopping")
         } else if self.service.registering {
@@ -175,19 +163,15 @@ pub struct ServiceDiagnostics {
     pub failing_replicas: BTreeMap<String, Vec<i32>>,
     /// By `topic:index`, on a leader: the followers that it has held out of the ISR, and that are not back
     /// yet.
-    #[serde(default)]
     pub stragglers: BTreeMap<String, Vec<i32>>,
     /// Whether `minikafka.replica.straggler.ms` is on for any of its replicas.
-    #[serde(default)]
     pub removes_stragglers: bool,
     /// The `min.insync.replicas` that it applies to each of its topics.
     pub min_isr: BTreeMap<String, usize>,
-    /// A random number that the process draws at its start. Absent before 0.4.0.
-    #[serde(default)]
-    pub incarnation: Option<u32>,
+    /// A random number that the process draws at its start.
+    pub incarnation: u32,
     /// By `topic:index`, on a leader: the partitions that wait because brokers have started on new data
     /// directories instead of their previous ones.
-    #[serde(default)]
     pub awaited_directories: BTreeMap<String, AwaitedDirectories>,
 }
 
@@ -198,8 +182,7 @@ pub struct AwaitedDirectories {
     pub brokers: Vec<i32>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
-    /// The brokers that are absent, and so cannot report their logs. Not sent by versions up to 0.6.0.
-    #[serde(default)]
+    /// The brokers that are absent, and so cannot report their logs.
     pub absent: Vec<i32>,
 }
 
@@ -285,7 +268,6 @@ pub struct ReplicaDiagnostics {
     /// `replica.lag.time.max.ms`.
     pub lag_limit_ms: u64,
     /// On a leader: the time until it next checks for lagging followers.
-    #[serde(default)]
     pub isr_check_in_ms: Option<u64>,
     /// On a leader: the error code and the reason with which it would refuse the producer's next batch.
     pub producer_refused: Option<(i16, String)>,
@@ -314,38 +296,29 @@ pub struct FollowerDiagnostics {
     /// Its fetch stream, or `None` if it has opened none to this leader.
     pub stream: Option<StreamDiagnostics>,
     /// The speed of that stream.
-    #[serde(default)]
     pub pace: StreamPace,
     /// Time since it last reported its log end.
-    #[serde(default)]
     pub reported_ms_ago: Option<u64>,
     /// How many fetches it needs to reach the leader's log end.
-    #[serde(default)]
     pub fetches_behind: u64,
     /// Whether it is outside the ISR, and only its lag keeps it from joining.
-    #[serde(default)]
     pub joining: bool,
     /// `minikafka.replica.straggler.ms`, if it applies to this follower.
-    #[serde(default)]
     pub straggler_ms: Option<u64>,
     /// If it is held out of the ISR as a straggler: the time until it may return.
-    #[serde(default)]
     pub held_for_ms: Option<u64>,
     /// Whether the leader has removed it from the ISR as a straggler, and it has not rejoined since.
-    #[serde(default)]
     pub was_held: bool,
     /// Outside the ISR: how its lag has changed.
-    #[serde(default)]
     pub trend: Option<LagTrend>,
     /// Outside the ISR: the throttle that limits it.
-    #[serde(default)]
     pub throttle: Option<ReplicationThrottle>,
 }
 
 impl FollowerDiagnostics {
     /// Describes a growing lag, as the rest of a sentence about the follower. Returns `None` unless the lag
     /// has grown by more than a twentieth plus one record, because it varies from fetch to fetch.
-    pub(crate) fn describe_growing_lag(&self) -> Option<String> {
+    pub fn describe_growing_lag(&self) -> Option<String> {
         let LagTrend { from, to, over_ms } = self.trend.filter(|it| it.to > it.from + it.from / 20 + 1)?;
         let throttle =
             self.throttle.as_ref().map_or_else(String::new, |it| format!(" under the throttle {it}"));
@@ -372,7 +345,6 @@ pub struct StreamPace {
     /// The follower's limit on the bytes of one partition in a response.
     pub max_bytes: u64,
     /// The fetches that it keeps in flight, or 0 if that is unknown.
-    #[serde(default)]
     pub max_in_flight: u64,
 }
 
@@ -400,8 +372,7 @@ pub struct Fetching {
     pub stopped: bool,
     /// The last connection error. Cleared by the next response.
     pub trouble: Option<String>,
-    /// Whether the awaited response is evidently on its way over a slow link. Absent before 0.5.0.
-    #[serde(default)]
+    /// Whether the awaited response is evidently on its way over a slow link.
     pub response_under_way: bool,
 }
 
@@ -421,23 +392,15 @@ pub struct ControllerDiagnostics {
     /// The registered brokers.
     pub brokers: Vec<BrokerLiveness>,
     /// What it lacks, if its disk is full or a write waits for file descriptors.
-    #[serde(default)]
     pub shortage: Option<String>,
-    /// Not sent by version 0.2.0, in which every controller is a voter.
-    #[serde(default)]
-    pub quorum: Option<QuorumDiagnostics>,
+    pub quorum: QuorumDiagnostics,
     /// The nodes that it keeps refusing.
-    #[serde(default)]
     pub refused_nodes: Vec<RefusedNode>,
-    /// The processes that it refuses only while another has their id. Absent before 0.6.0.
-    #[serde(default)]
+    /// The processes that it refuses only while another has their id.
     pub waiting_duplicates: Vec<WaitingDuplicate>,
-    /// The permissions to stop a node that it has granted in the last seconds. Versions before 0.4.0 grant
-    /// none, and do not send this field.
-    #[serde(default)]
-    pub stop_leases: Option<Vec<StopLease>>,
-    /// The brokers that have an open metadata stream from this controller. Absent up to 0.6.0.
-    #[serde(default)]
+    /// The permissions to stop a node that it has granted in the last seconds.
+    pub stop_leases: Vec<StopLease>,
+    /// The brokers that have an open metadata stream from this controller.
     pub metadata_followers: Vec<BrokerId>,
 }
 
@@ -501,21 +464,19 @@ pub struct QuorumDiagnostics {
     pub changing: bool,
     /// Whether this controller is shutting down.
     pub stopping: bool,
-    /// A random number that the process draws at its start. Absent before 0.4.0.
-    #[serde(default)]
-    pub incarnation: Option<u32>,
+    /// A random number that the process draws at its start.
+    pub incarnation: u32,
 }
 
 impl ControllerDiagnostics {
     /// Whether both controllers are active, each with its own voters.
     pub fn rivals(&self, other: &ControllerDiagnostics) -> bool {
-        let quorums = self.quorum.as_ref().zip(other.quorum.as_ref());
-        self.active && other.active && quorums.is_some_and(|(own, others)| own.voters != others.voters)
+        self.active && other.active && self.quorum.voters != other.quorum.voters
     }
 
     /// Whether this controller reports that `voter` is behind, or that its vote does not count.
-    pub(crate) fn reports_out_of_sync(&self, voter: ControllerId) -> bool {
-        self.quorum.as_ref().is_some_and(|it| it.voters.contains(&voter) && !it.in_sync.contains(&voter))
+    pub fn reports_out_of_sync(&self, voter: ControllerId) -> bool {
+        self.quorum.voters.contains(&voter) && !self.quorum.in_sync.contains(&voter)
     }
 }
 
@@ -542,7 +503,6 @@ pub struct AddressFault {
     /// How long the attempts have been failing.
     pub failing_ms: u64,
     /// The wrong peer has the right ids, but belongs to another founding or copy. `text` then has the remedy.
-    #[serde(default)]
     pub is_second_cluster: bool,
     /// The connection to an unreachable broker was accepted, and failed in its TLS or gRPC handshake.
     #[serde(skip)]

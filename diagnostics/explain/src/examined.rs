@@ -1,51 +1,44 @@
 //! Predicts what a write does now in a few representative partitions.
 //!
-//! An incident (see `mod.rs`) tells the user what a fault means for writes. Predicting that for a partition
-//! costs a query of every node, so [`partitions_to_examine`] picks a few, and [`examine`] turns the reports
+//! An incident (see `incident/`) tells the user what a fault means for writes. Predicting that for a partition
+//! costs a query of every node, so [`partitions_to_examine`](crate::partitions_to_examine) picks a few, and [`examine`] turns the reports
 //! on each into an [`ExaminedPartition`].
-
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use minikafka_model::BrokerId;
 use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_report::{Acks, Elapsed, NodeReport, PartitionDiagnostics, PartitionQuery};
 
 use crate::catalog::Code;
-use crate::delay::{BRIEF_DELAY_MS, is_brief};
-use crate::evidence::{Evidence, Partition, Subject};
+use crate::delay::is_brief;
 use crate::explanation::{Cause, Forecast, Outcome, Problem, Verdict};
-use crate::query::{Acks, PartitionQuery};
-use crate::report::{NodeReport, PartitionDiagnostics};
 use crate::text::counted;
-use crate::time::Elapsed;
 use crate::view::{ClusterView, names};
-use crate::worst_partition::{representatives, severity_of};
 
-pub(super) const TRANSACTION_TOPIC: &str = "__transaction_state";
+pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// If the predicted wait exceeds the timeout by no more than this, the write may still succeed.
 const CLOSE_CALL_MS: u64 = 2000;
 
 /// The predicted outcome of a write to one partition, with the faults of its replicas.
 #[derive(Debug, Clone)]
 pub struct ExaminedPartition {
-    pub(super) topic: String,
-    pub(super) index: i32,
-    pub(super) state: PartitionDiagnostics,
-    pub(super) min_isr: usize,
+    pub(crate) topic: String,
+    pub(crate) index: i32,
+    pub(crate) state: PartitionDiagnostics,
+    pub(crate) min_isr: usize,
     /// Whether the leader has reported its replica.
-    pub(super) has_seen_leader: bool,
-    pub(super) verdict: Verdict,
+    pub(crate) has_seen_leader: bool,
+    pub(crate) verdict: Verdict,
     /// A short form of the verdict that completes the sentence "Writes to the partition ...", such as "still
     /// succeed". `None` if this verdict has no short form, so that its full text has to be quoted.
-    pub(super) outlook: Option<String>,
+    pub(crate) outlook: Option<String>,
     /// What an unclean election would do, if the partition has no leader and one is possible.
-    pub(super) unclean_election: Option<String>,
+    pub(crate) unclean_election: Option<String>,
     /// The faults of its replicas, without those that delay a write only briefly.
     pub(crate) problems: Vec<Problem>,
     /// The followers that respond, but cannot fetch from the leader.
-    pub(super) cut_followers: Vec<BrokerId>,
+    pub(crate) cut_followers: Vec<BrokerId>,
     /// The followers outside the ISR that are catching up, without a throttle or a fault.
-    catching_up: Vec<BrokerId>,
+    pub(crate) catching_up: Vec<BrokerId>,
 }
 
 /// Examines a write of a producer or a coordinator. Returns `None` if the partition does not exist.
@@ -53,49 +46,19 @@ pub fn examine(query: &PartitionQuery, reports: &[NodeReport]) -> Option<Examine
     ClusterView::of(query, reports).examine()
 }
 
-/// Picks a few partitions that represent all others in the evidence.
-///
-/// The topics of producers, the offsets topic and the transaction topic are sampled separately. From each of
-/// the three, this takes partitions that cover the leaders and their links to followers, and the first
-/// partition that shows each type of trouble, such as a small ISR or a reassignment.
-pub fn partitions_to_examine(evidence: &Evidence) -> Vec<PartitionQuery> {
-    let mut chosen = Vec::new();
-    for writer in Writer::ALL {
-        let mut all = Vec::from_iter(evidence.partitions().filter(|it| Writer::of(it.topic) == Some(writer)));
-
-        // Among partitions with the same ISR, the one with the highest `min.insync.replicas` fails first.
-        all.sort_by_key(|it| Reverse(it.state.log.as_ref().map(|log| (log.min_isr, log.unreplicated_ms))));
-        let placements = all.iter().map(|it| (it.state.leader, &it.state.replicas[..], &it.state.isr[..]));
-        let mut indexes = BTreeSet::from_iter(representatives(placements));
-
-        let troubles: [fn(&Partition<'_>) -> bool; 4] = [
-            |it| it.state.log.as_ref().is_some_and(|log| it.state.isr.len() < log.min_isr),
-            |it| it.state.log.as_ref().is_some_and(|log| log.unreplicated_ms >= BRIEF_DELAY_MS),
-            |it| !it.state.adding.is_empty(),
-            // The preferred replica has left the ISR. It may be a former leader that is cut off from the
-            // cluster, and still takes writes.
-            |it| it.state.replicas.first().is_some_and(|preferred| !it.state.isr.contains(preferred)),
-        ];
-        indexes.extend(troubles.iter().filter_map(|is_troubled| all.iter().position(is_troubled)));
-        let picked = indexes.into_iter().map(|position| all[position]);
-        chosen.extend(picked.map(|partition| PartitionQuery::new(partition.topic, partition.index)));
-    }
-    chosen
-}
-
 /// Who writes to a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Writer {
+pub(crate) enum Writer {
     Producers,
     Groups,
     Transactions,
 }
 
 impl Writer {
-    pub(super) const ALL: [Writer; 3] = [Writer::Producers, Writer::Groups, Writer::Transactions];
+    pub(crate) const ALL: [Writer; 3] = [Writer::Producers, Writer::Groups, Writer::Transactions];
 
     /// The writer of a topic. Returns `None` for the state of share groups, which no incident mentions.
-    pub(super) fn of(topic: &str) -> Option<Writer> {
+    pub(crate) fn of(topic: &str) -> Option<Writer> {
         match topic {
             OFFSETS_TOPIC => Some(Writer::Groups),
             TRANSACTION_TOPIC => Some(Writer::Transactions),
@@ -106,25 +69,25 @@ impl Writer {
 }
 
 impl ExaminedPartition {
-    pub(super) fn writer(&self) -> Option<Writer> {
+    pub(crate) fn writer(&self) -> Option<Writer> {
         Writer::of(&self.topic)
     }
 
     /// Whether this is a partition of the offsets topic.
-    pub(super) fn is_of_groups(&self) -> bool {
+    pub(crate) fn is_of_groups(&self) -> bool {
         self.writer() == Some(Writer::Groups)
     }
 
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
 
-    pub(super) fn has_cause(&self, code: Code) -> bool {
+    pub(crate) fn has_cause(&self, code: Code) -> bool {
         Code::of(self.verdict.cause) == Some(code)
     }
 
     /// Whether a write is predicted to fail. An unknown outcome does not count.
-    pub(super) fn fails(&self) -> bool {
+    pub(crate) fn fails(&self) -> bool {
         !matches!(self.verdict.outcome, Outcome::Accepted { .. } | Outcome::Unknown)
     }
 
@@ -135,45 +98,8 @@ impl ExaminedPartition {
             && matches!(self.verdict.cause, Cause::FollowerSlow | Cause::LinkCut | Cause::LeaderDeposed)
     }
 
-    pub(super) fn is_unharmed(&self) -> bool {
+    pub(crate) fn is_unharmed(&self) -> bool {
         self.verdict.cause == Cause::Nothing
-    }
-}
-
-impl Evidence {
-    /// Whether the problem is only a follower that lags because a reassignment has just added it, and that is
-    /// catching up normally.
-    pub(super) fn is_advancing_move(&self, problem: &Problem) -> bool {
-        let Some(id) = problem.parsed_node().and_then(|node| node.broker_id()) else { return false };
-        let is_being_filled = |examined: &ExaminedPartition| {
-            let partition = self.partition(&examined.topic, examined.index);
-            partition.is_some_and(|it| it.state.adding.contains(&id)) && examined.catching_up.contains(&id)
-        };
-        let mut partitions = self.examined.iter().filter(|examined| examined.problems.contains(problem));
-        problem.cause == Cause::FollowerSlow && partitions.any(is_being_filled)
-    }
-
-    /// The examined partition that the verdict on the subject is about.
-    pub(super) fn verdict_partition(&self) -> Option<&ExaminedPartition> {
-        let first = self.examined.first()?;
-        match &self.subject {
-            Subject::Cluster => None,
-            Subject::Topic(topic) => (first.topic == *topic).then_some(first),
-            Subject::Group(_) => first.is_of_groups().then_some(first),
-        }
-    }
-
-    /// The examined partitions, worst first. If the subject's own partition is harmed, it precedes all
-    /// others.
-    pub(super) fn examined_by_severity(&self) -> Vec<&ExaminedPartition> {
-        let subject_partition = self.verdict_partition().filter(|it| !it.is_unharmed());
-        let mut all = Vec::from_iter(&self.examined);
-        all.sort_by_key(|it| {
-            let severity = severity_of(it.verdict.outcome, it.verdict.cause);
-            let is_subject = subject_partition.is_some_and(|subject| std::ptr::eq(subject, *it));
-            (Reverse(is_subject), Reverse(severity), it.writer(), Reverse(it.problems.len()))
-        });
-        all
     }
 }
 

@@ -1,6 +1,6 @@
 //! Warnings for valid settings that risk data loss or unavailability.
 
-use minikafka_model::config::min_isr_warning;
+use super::effect::min_isr_warning;
 
 /// Returns the risk of a topic or broker setting. `replicas` is the replication factor that it applies to.
 pub fn setting_risk(key: &str, value: &str, replicas: Option<usize>) -> Option<String> {

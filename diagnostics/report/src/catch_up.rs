@@ -14,7 +14,7 @@ pub struct ReplicationThrottle {
 
 impl ReplicationThrottle {
     /// The value of `bytes_per_second` if the broker shows that a rate is set, but hides its value.
-    pub(crate) const HIDDEN_RATE: i64 = -1;
+    pub const HIDDEN_RATE: i64 = -1;
 }
 
 impl std::fmt::Display for ReplicationThrottle {

@@ -8,12 +8,15 @@
 //!   callers from each stopping a different node at the same time.
 
 use futures::future::{BoxFuture, join_all};
-use minikafka_explain::{Node, NodeReport, PartitionQuery};
 use minikafka_model::BrokerId;
-use minikafka_watch::collect::{self, NodeClient, encode, query_node};
-use minikafka_watch::{
-    LeaseRequest, Metadata, StopAnnouncement, StopError, StopQuery, StopVerdict, safe_to_stop,
+use minikafka_report::{
+    LeaseRequest, Node, NodeClient, NodeReport, PartitionQuery, StopAnnouncement, encode, query_node,
 };
+
+use super::lease::lease_request;
+use super::risks::safe_to_stop;
+use super::verdict::{StopError, StopQuery, StopVerdict};
+use crate::{Metadata, collect};
 
 /// Collects the reports of all nodes, and returns the verdict.
 ///
@@ -37,7 +40,7 @@ pub fn decide_stop<'a>(
 
         if verdict.safe
             && query.takes_lease
-            && let Some(request) = LeaseRequest::new(query.node, &reports)
+            && let Some(request) = lease_request(query.node, &reports)
             && !take_lease(&request, &reports, nodes).await
         {
             return Ok(StopVerdict::without_lease(query));
@@ -49,11 +52,11 @@ pub fn decide_stop<'a>(
 /// Whether the report is from a broker that may keep slow followers out of its ISRs
 /// (`minikafka.replica.straggler.ms`). A [`StopAnnouncement`] makes it stop doing so.
 fn removes_stragglers(report: &NodeReport) -> bool {
-    report.said.iter().flat_map(|node| &node.broker).any(|broker| broker.service.removes_stragglers)
+    report.response.iter().flat_map(|node| &node.broker).any(|broker| broker.service.removes_stragglers)
 }
 
 /// Tells `leader` that `stopping_broker` is about to stop. Returns whether the stop should wait for a
-/// straggler of that leader, or `None` if the leader does not respond or is older than 0.5.0.
+/// straggler of that leader, or `None` if the leader does not respond.
 pub fn announce_stop<'a>(
     stopping_broker: BrokerId,
     leader: &'a Node,
@@ -66,7 +69,7 @@ pub fn announce_stop<'a>(
 /// Requests the lease from the active controller, and returns whether it was granted. If so, the other
 /// controllers that have reported get a copy of the request.
 async fn take_lease(request: &LeaseRequest, reports: &[NodeReport], nodes: &dyn NodeClient) -> bool {
-    let controller_id = |report: &NodeReport| Some(report.said.as_ref().ok()?.controller.as_ref()?.id);
+    let controller_id = |report: &NodeReport| Some(report.response.as_ref().ok()?.controller.as_ref()?.id);
     let controllers = reports.iter().filter_map(|report| Some((controller_id(report)?, &report.node)));
     let (active, others): (Vec<_>, Vec<_>) = controllers.partition(|(id, _)| *id == request.grantor);
     let query = encode(request);

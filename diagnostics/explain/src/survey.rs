@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::BrokerId;
+use minikafka_report::{AddressFaultKind, Node, NodeReport, PartitionQuery};
 
-use crate::query::PartitionQuery;
-use crate::report::{AddressFaultKind, Node, NodeReport};
 use crate::view::ClusterView;
 
 /// Which nodes are silent, unreachable or not ready. Incidents are derived from this.
@@ -62,7 +61,7 @@ impl Survey {
 
 impl ClusterView<'_> {
     pub(crate) fn survey(&self) -> Survey {
-        let absent = || self.reports.iter().filter(|report| report.said.is_err());
+        let absent = || self.reports.iter().filter(|report| report.response.is_err());
         let silent = absent().filter(|report| !report.address_faults.iter().any(|it| self.is_root_cause(it)));
         let gone = absent().filter_map(|report| report.node.broker_id());
 

@@ -21,16 +21,17 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use minikafka_explain::Node;
+use minikafka_metadata::OlderRelease;
 use minikafka_model::{ClusterId, Founding, FoundingMismatch};
 use minikafka_node::net::split_host_port;
 use minikafka_node::{AddressError, DialHistory, OtherHost, Transport};
+use minikafka_report::Node;
 use minikafka_security::{LookupBudget, ResolveError, Resolver, Stream};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tower::BoxError;
 
-use crate::identity::Identity;
+use crate::identity::{Identified, Identity};
 use crate::response_timeout::ResponseTimeout;
 
 /// How long one IP address is tried alone before the next is tried in parallel (RFC 8305).
@@ -58,6 +59,8 @@ pub enum DialError {
     /// No process listens there.
     #[error("connection refused by {0}")]
     Refused(SocketAddr),
+    #[error("the node at {0} is too old: {1}")]
+    OlderRelease(SocketAddr, OlderRelease),
     #[error("{0}")]
     Failed(String),
 }
@@ -84,8 +87,8 @@ pub struct Target {
 pub struct Reached<T> {
     pub connection: T,
     pub socket: SocketAddr,
-    /// The node that has responded. `None` if its release is too old to support the identity query.
-    pub node: Option<Node>,
+    /// The node that has responded.
+    pub node: Node,
 }
 
 impl Target {
@@ -131,7 +134,7 @@ impl Target {
     /// Runs `handshake` at each of the node's IP addresses, and returns the first connection to that node.
     pub(crate) async fn dial<T, F>(&self, handshake: impl Fn(Stream) -> F) -> Result<Reached<T>, DialError>
     where
-        F: Future<Output = Result<(T, Option<Identity>), BoxError>>,
+        F: Future<Output = Result<(T, Identified), BoxError>>,
     {
         let invalid = || DialError::Failed(format!("invalid address '{}': expected HOST:PORT", self.address));
         let (host, port) = split_host_port(&self.address).ok_or_else(invalid)?;
@@ -167,19 +170,20 @@ impl Target {
             running.remove(&socket);
 
             let failure = match result {
-                Ok((connection, Some(found))) if !self.is_expected(&found) => {
+                Ok((_, Err(older))) => DialError::OlderRelease(socket, older),
+                Ok((connection, Ok(found))) if !self.is_expected(&found) => {
                     if self.accepts_substitute(&found) {
-                        substitute = Some(Reached { connection, socket, node: Some(found.node.clone()) });
+                        substitute = Some(Reached { connection, socket, node: found.node.clone() });
                     }
                     match self.describe_second_cluster(&found) {
                         Some(text) => AddressError::SecondCluster(text).into(),
                         None => self.wrong_peer(self.describe(&found), socket),
                     }
                 }
-                Ok((connection, found)) => {
+                Ok((connection, Ok(found))) => {
                     self.history().connected(socket);
                     Resolver::system().connected(host);
-                    return Ok(Reached { connection, socket, node: found.map(|it| it.node) });
+                    return Ok(Reached { connection, socket, node: found.node });
                 }
                 Err(failure) => failure,
             };
@@ -343,6 +347,6 @@ impl Target {
 }
 
 /// The innermost error, because the outer ones only say "transport error".
-pub(crate) fn root_cause(error: &dyn Error) -> String {
+fn root_cause(error: &dyn Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -1,19 +1,18 @@
 //! Reads the requests of the diagnostics service, and builds its responses. Queries and results travel as
 //! JSON inside the protobuf messages.
 
-use minikafka_explain::{
-    AddressFault, AddressFaultKind, NodeDiagnostics, PartitionDiagnostics, PartitionQuery, Step,
-};
-use minikafka_metadata::{Image, MAX_LEVEL};
-use minikafka_model::config::Resolved;
+use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, TraceId};
-use minikafka_node::{AddressError, AddressFailure, NodeSecurity};
-use minikafka_watch::collect::partition_state;
-use minikafka_watch::collect::queries::{BrokerQuery, Versioned};
+use minikafka_node::{AddressError, AddressFailure, ClusterIdentity, NodeSecurity};
+use minikafka_proto::PROTOCOL_LEVEL;
+use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
+use minikafka_report::{
+    AddressFault, AddressFaultKind, Node, NodeDiagnostics, NodeRequest, Step, Versioned, encode,
+};
+use serde::Serialize;
 use tonic::Status;
 
-use crate::PROTOCOL_LEVEL;
-use crate::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
+use crate::identity::Identity;
 
 /// Converts the dialer's failure to reach a peer into the form that `explain` reports.
 pub(crate) fn address_fault((peer, failure): (String, AddressFailure)) -> AddressFault {
@@ -48,18 +47,32 @@ pub fn check_caller(cluster_id: &str, protocol_level: u32, cluster: &ClusterId) 
     )))
 }
 
-/// Parses the partition query in a request.
+/// Parses a request of `Witness.Facts`. Only a caller of this `cluster` may ask for more than the node's identity.
 ///
 /// # Errors
-/// The JSON is malformed.
-pub fn read_query(request: &FactsRequest) -> Result<PartitionQuery, Status> {
-    serde_json::from_str(&request.question)
-        .map_err(|error| Status::invalid_argument(format!("malformed explain request: {error}")))
+/// The caller is refused by [`check_caller`], or the request is of no known kind.
+pub fn read_request(request: &FactsRequest, cluster: &ClusterId) -> Result<NodeRequest, Status> {
+    let parsed = NodeRequest::parse(&request.question);
+    if !matches!(parsed, Ok(NodeRequest::Identity)) {
+        check_caller(&request.cluster_id, request.protocol_level, cluster)?;
+    }
+    parsed.map_err(|error| Status::invalid_argument(format!("malformed explain request: {error}")))
 }
 
-/// The query in a request, if only a broker can answer it.
-pub fn read_broker_query(request: &FactsRequest) -> Option<BrokerQuery> {
-    serde_json::from_str(&request.question).ok()
+/// Encodes a result as a response.
+pub fn response(result: &impl Serialize) -> FactsResponse {
+    FactsResponse { facts: encode(result) }
+}
+
+/// The response of `node` to [`NodeRequest::Identity`].
+pub fn identity_response(cluster: &ClusterId, node: Node, own: &ClusterIdentity) -> FactsResponse {
+    response(&Identity {
+        cluster: cluster.0.clone(),
+        node,
+        founding: own.founding(),
+        copy_name: own.copy_name().map(str::to_owned),
+        max_level: Some(MAX_LEVEL),
+    })
 }
 
 /// The trace id in a request, or `None` if the field is shorter than 16 bytes.
@@ -67,17 +80,11 @@ pub fn read_trace(request: &StepsRequest) -> Option<TraceId> {
     request.trace_id.first_chunk().map(|bytes| TraceId(u128::from_be_bytes(*bytes)))
 }
 
-/// Encodes a node's state as a response, together with its release and the highest level that it supports.
-pub fn diagnostics_response(diagnostics: &NodeDiagnostics) -> FactsResponse {
-    node_response(diagnostics, &NodeSecurity::default())
-}
-
-/// Like [`diagnostics_response`], with the addresses at which this node fails to reach others.
+/// Encodes a node's state as a response, with its version and the addresses at which it fails to reach others.
 pub fn node_response(diagnostics: &NodeDiagnostics, security: &NodeSecurity) -> FactsResponse {
     let address_faults = address_faults(security);
-    let release = Some(env!("CARGO_PKG_VERSION").to_owned());
-    let response = Versioned { release, max_level: MAX_LEVEL, address_faults, state: diagnostics };
-    FactsResponse { facts: serde_json::to_string(&response).unwrap_or_default() }
+    let release = env!("CARGO_PKG_VERSION").to_owned();
+    response(&Versioned { release, max_level: MAX_LEVEL, address_faults, state: diagnostics })
 }
 
 /// The addresses at which this node fails to reach others.
@@ -89,18 +96,4 @@ pub fn address_faults(security: &NodeSecurity) -> Vec<AddressFault> {
 /// Encodes the steps of a traced write as a response.
 pub fn steps_response(steps: &[Step]) -> StepsResponse {
     StepsResponse { steps: serde_json::to_string(steps).unwrap_or_default() }
-}
-
-/// Describes the queried partition from the metadata and from the configuration of this `node`. Returns
-/// `None` if the partition is unknown.
-pub fn describe_partition(
-    image: &Image,
-    node: &Resolved,
-    query: &PartitionQuery,
-) -> Option<PartitionDiagnostics> {
-    let config = image.replication_config(image.topic_id(&query.topic)?, node);
-    Some(PartitionDiagnostics {
-        unclean_allowed: config.unclean_leader_election,
-        ..partition_state(image, query)?
-    })
 }

@@ -1,31 +1,28 @@
-//! The queries between nodes and their responses, which travel as JSON.
-//!
-//! A node recognises the kind of a query by its field names. It tries to parse the JSON as each kind that it
-//! knows, with [`PartitionQuery`] last. If that fails too, as it does for a kind that a later version has
-//! added, the node responds with an error.
-//!
-//! During an upgrade, a cluster runs several versions of minikafka. "Unknown up to 0.6.0" on a query means
-//! that versions 0.6.0 and earlier refuse it. "Absent up to 0.6.0" on a field means that they do not send it.
+//! The diagnostic queries that only brokers serve, relayed queries, and their responses.
 
-use minikafka_explain::{
-    AddressFault, CleanupSettings, ClientEvidence, DiskEvidence, FailedWrites, LogEvidence, LogPosition,
-    Node, PartitionQuery, PastFailures, RefusedClient,
-};
 use minikafka_model::group_progress::GroupReports;
 use serde::{Deserialize, Serialize};
+
+use crate::client_evidence::{ClientEvidence, RefusedClient};
+use crate::client_problems::FailedWrites;
+use crate::disk_evidence::DiskEvidence;
+use crate::log_evidence::{CleanupSettings, LogEvidence, LogPosition};
+use crate::node::{AddressFault, Node};
+use crate::past_failures::PastFailures;
+use crate::query::PartitionQuery;
 
 /// The queries that only a broker serves.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BrokerQuery {
-    /// Returns [`TransactionDiagnostics`](minikafka_explain::TransactionDiagnostics).
+    /// Returns [`TransactionDiagnostics`](crate::TransactionDiagnostics).
     Transactions(PartitionQuery),
-    /// Returns [`CoordinatorDiagnostics`](minikafka_explain::CoordinatorDiagnostics).
+    /// Returns [`CoordinatorDiagnostics`](crate::CoordinatorDiagnostics).
     Group(String),
-    /// Returns [`BrokerClients`](minikafka_explain::BrokerClients).
+    /// Returns [`BrokerClients`](crate::BrokerClients).
     ///
     /// The value is always true, and the broker ignores it. It keeps the JSON form `{"clients":true}`, which
-    /// older nodes expect. A unit variant would be encoded as the string `"clients"`.
+    /// release 0.7.0 expects. A unit variant would be encoded as the string `"clients"`.
     Clients(bool),
     /// Returns [`CoordinatedGroups`] with the broker's groups. `group` selects one group, and `topic` selects
     /// those that read that topic.
@@ -39,29 +36,26 @@ pub enum BrokerQuery {
     /// leader is waiting for records that it may lack. Those records may be on a broker that is absent, or in
     /// the previous data directory of a replica that has come back with a new one.
     ///
-    /// If `releases` is true, the leader also stops waiting, and goes on without those records. If it is
-    /// false, the query changes nothing. Unknown up to 0.6.0.
+    /// With `releases`, this is no query but [`NodeCommand::Release`](crate::NodeCommand::Release).
     Waiting { partitions: Vec<(String, i32)>, releases: bool },
 }
 
 /// Asks a node to forward `query` to `relay_to`, which the asking node cannot reach, and to return the
-/// response. Unknown up to 0.6.0.
+/// response.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RelayedQuery {
     pub relay_to: Node,
     pub query: String,
 }
 
-/// A node's state together with its version and failing addresses, which are absent up to 0.2.0.
+/// A node's state together with its version and failing addresses.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Versioned<T> {
-    /// The version of minikafka that the node runs, such as "0.6.0".
-    pub release: Option<String>,
-    /// The highest feature level that the node supports, or 0 if it did not say. Like Kafka's
+    /// The version of minikafka that the node runs, such as "0.8.0".
+    pub release: String,
+    /// The highest feature level that the node supports. Like Kafka's
     /// `metadata.version`, the cluster's level can be raised only to one that every node supports.
-    #[serde(default)]
     pub max_level: u16,
-    #[serde(default)]
     pub address_faults: Vec<AddressFault>,
     #[serde(flatten)]
     pub state: T,
@@ -82,16 +76,12 @@ pub struct LedLogs {
     pub refused_clients: Vec<RefusedClient>,
     pub failed_writes: Vec<FailedWrites>,
     pub clients: Vec<ClientEvidence>,
-    /// The state of the broker's disk. Absent up to 0.4.0, and those versions ignore it in a response.
-    #[serde(default)]
+    /// The state of the broker's disk.
     pub disk: Option<DiskEvidence>,
-    /// See [`Evidence::topics_with_losses`](minikafka_explain::Evidence::topics_with_losses).
-    /// Absent up to 0.5.0.
-    #[serde(default)]
+    /// The topics that the broker knows to have lost committed records, or that may have.
     pub topics_with_losses: Vec<String>,
     /// The past failures in the wanted topics and the offsets topic, including partitions that the broker no
-    /// longer leads. Absent up to 0.6.0.
-    #[serde(default)]
+    /// longer leads.
     pub past_failures: Vec<PastFailures>,
 }
 
@@ -101,26 +91,4 @@ pub struct LedTopic {
     pub name: String,
     pub cleanup: CleanupSettings,
     pub logs: Vec<LogEvidence>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::collect::encode;
-
-    #[test]
-    fn the_queries_of_earlier_releases_keep_their_form() {
-        assert_eq!(encode(&BrokerQuery::Group("g".to_owned())), r#"{"group":"g"}"#);
-        assert_eq!(encode(&BrokerQuery::Clients(true)), r#"{"clients":true}"#);
-        let partition = PartitionQuery::new("t", 0);
-        let expected = format!(r#"{{"transactions":{}}}"#, encode(&partition));
-        assert!(serde_json::from_str::<BrokerQuery>(&encode(&partition)).is_err());
-        assert_eq!(encode(&BrokerQuery::Transactions(partition)), expected);
-    }
-
-    #[test]
-    fn the_logs_of_a_broker_that_reports_no_disk_are_read() {
-        let older = r#"{"topics":[],"refused_clients":[],"failed_writes":[],"clients":[]}"#;
-        assert_eq!(serde_json::from_str::<LedLogs>(older).expect("it is understood").disk, None);
-    }
 }

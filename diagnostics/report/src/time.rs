@@ -5,7 +5,7 @@ use std::fmt;
 use minikafka_model::Mono;
 
 /// The milliseconds from `from` to `to`, or 0 if `from` is later.
-pub(crate) fn ms_between(from: Mono, to: Mono) -> u64 {
+pub fn ms_between(from: Mono, to: Mono) -> u64 {
     to.since(from).as_millis() as u64
 }
 
@@ -30,7 +30,7 @@ impl fmt::Display for Elapsed {
 
 impl Elapsed {
     /// Formats the time with Chinese units.
-    pub(crate) fn zh(self) -> String {
+    pub fn zh(self) -> String {
         let english = self.to_string();
         let words = english.split(' ').map(|word| match word {
             "ms" => "毫秒",

@@ -10,25 +10,26 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all, select_ok};
-use minikafka_explain::{AddressFault, Node, PartitionQuery, Step};
 use minikafka_metadata::Image;
 use minikafka_model::{ClusterId, TraceId};
 use minikafka_node::{ClusterVersions, NodeSecurity, NodeVersion, Transport};
-use minikafka_watch::collect::queries::{RelayedQuery, Versioned};
-use minikafka_watch::collect::{NoResponse, NodeClient, Reply, TracedSpan, encode, query_node};
+use minikafka_proto::PROTOCOL_LEVEL;
+use minikafka_proto::witness::witness_client::WitnessClient;
+use minikafka_proto::witness::witness_server::Witness;
+use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, TracedPartition};
+use minikafka_report::{
+    AddressFault, NoResponse, Node, NodeClient, PartitionQuery, RelayedQuery, Reply, Step, TracedSpan,
+    Versioned, encode, query_node,
+};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::PROTOCOL_LEVEL;
-use crate::diagnostics::address_fault;
 use crate::dial::{DialError, Target};
 use crate::response_timeout::{ResponseTimeout, repeat_after_pause};
-use crate::witness::witness_client::WitnessClient;
-use crate::witness::witness_server::Witness;
-use crate::witness::{FactsRequest, FactsResponse, StepsRequest, TracedPartition};
+use crate::witness::address_fault;
 
 /// How long one query waits for a node that shows no sign of life.
 pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -104,10 +105,10 @@ impl NodeConnections {
     ///
     /// # Errors
     /// The destination is not one of the peers, or does not respond.
-    pub fn relay(self, relayed: RelayedQuery) -> BoxFuture<'static, Result<Response<FactsResponse>, Status>> {
+    pub fn relay(self, relayed: RelayedQuery) -> BoxFuture<'static, Result<FactsResponse, Status>> {
         Box::pin(async move {
             match self.query_json(&relayed.relay_to, &relayed.query).await {
-                Ok(facts) => Ok(Response::new(FactsResponse { facts })),
+                Ok(facts) => Ok(FactsResponse { facts }),
                 Err(failure) => Err(Status::unavailable(failure.reason)),
             }
         })
@@ -120,14 +121,17 @@ impl NodeConnections {
             let version = |node: Node| async move {
                 let response = query_node::<Versioned<Value>>(self, &node, query).await.result.ok();
                 let max_level = response.as_ref().map(|it| it.max_level);
-                NodeVersion { node: node.to_string(), max_level, release: response.and_then(|it| it.release) }
+                NodeVersion { node: node.to_string(), max_level, release: response.map(|it| it.release) }
             };
             ClusterVersions {
                 finalized_level: image.level(),
                 founding: image.founding().filter(|it| it.has_id()).map(|it| it.to_string()),
-                cordoned: Some(
-                    image.brokers().keys().filter(|id| image.is_cordoned(**id)).map(|id| id.0).collect(),
-                ),
+                cordoned: image
+                    .brokers()
+                    .keys()
+                    .filter(|id| image.is_cordoned(**id))
+                    .map(|id| id.0)
+                    .collect(),
                 nodes: join_all(self.nodes().into_iter().map(version)).await,
             }
         })

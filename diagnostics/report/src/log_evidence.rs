@@ -4,7 +4,7 @@ use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use crate::catch_up::ReplicationThrottle;
-use crate::report::FollowerDiagnostics;
+use crate::node::FollowerDiagnostics;
 
 /// The offsets of a leader's log, their recent history, and the state of its followers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +41,14 @@ pub struct LogEvidence {
     pub ages: Option<RecordAges>,
 }
 
+/// An offset in a partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogPosition {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+}
+
 /// The age of a log's first record, and of its largest timestamp. Both can be negative.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RecordAges {
@@ -58,18 +66,18 @@ pub struct OffsetSample {
 impl LogEvidence {
     /// A lower bound on how long the record at `offset` has been readable: the age of the oldest sample in
     /// which the last stable offset had passed it.
-    pub(crate) fn readable_for_ms(&self, offset: i64) -> u64 {
+    pub fn readable_for_ms(&self, offset: i64) -> u64 {
         self.history.iter().find(|sample| sample.offset > offset).map_or(0, |sample| sample.ms_ago)
     }
 
     /// A lower bound on the last stable offset `ms_ago` milliseconds ago, or `None` if the history does not
     /// reach back that far.
-    pub(crate) fn last_stable_at_least(&self, ms_ago: u64) -> Option<i64> {
+    pub fn last_stable_at_least(&self, ms_ago: u64) -> Option<i64> {
         self.history.iter().rfind(|sample| sample.ms_ago >= ms_ago).map(|sample| sample.offset)
     }
 
     /// An upper bound on the last stable offset `ms_ago` milliseconds ago.
-    pub(crate) fn last_stable_at_most(&self, ms_ago: u64) -> i64 {
+    pub fn last_stable_at_most(&self, ms_ago: u64) -> i64 {
         self.history
             .iter()
             .find(|sample| sample.ms_ago <= ms_ago)

@@ -4,13 +4,9 @@ use std::future::ready;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
-use minikafka_explain::Node;
-use minikafka_model::ClusterId;
-use minikafka_node::Transport;
 use minikafka_security::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
@@ -19,7 +15,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use crate::dial::{DialError, Reached, Target, root_cause};
+use crate::dial::{DialError, Reached, Target};
 use crate::identity::{identify_channel, identify_http2};
 
 /// A connection for a caller that speaks HTTP/2 itself. Dropping it closes the connection.
@@ -52,7 +48,7 @@ impl Target {
             });
             async move {
                 let channel = endpoint.connect_with_connector(once).await?;
-                Ok((channel.clone(), identify_channel(channel).await?))
+                Ok((channel.clone(), Box::pin(identify_channel(channel)).await?))
             }
         };
         self.dial(handshake).await
@@ -72,61 +68,12 @@ impl Target {
                 let mut tasks = JoinSet::new();
                 // The result can be dropped, because each call reports the errors of its connection.
                 tasks.spawn(async move { drop(connection.await) });
-                let identity = identify_http2(requests.clone(), &self.address).await?;
+                let identity = Box::pin(identify_http2(&requests, &self.address)).await?;
                 Ok((Http2 { requests, pings, tasks }, identity))
             }
         };
         self.dial(handshake).await
     }
-}
-
-/// Why there is no connection to a node.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConnectError {
-    /// Connecting and authenticating took too long.
-    #[error("no connection within {0:?}")]
-    TimedOut(Duration),
-    /// Connecting failed. The message is that of the innermost error, because the outer ones only say
-    /// "transport error".
-    #[error("{}", root_cause(.0))]
-    Failed(tonic::transport::Error),
-}
-
-/// Connects to an endpoint without checking which node responds. The endpoint's scheme must be `http` even
-/// with TLS, which `transport` adds. Nodes use [`Target`] instead, which confirms the peer.
-pub async fn connect(
-    endpoint: Endpoint,
-    transport: &Transport,
-    limit: Duration,
-) -> Result<Channel, ConnectError> {
-    connect_with(endpoint, transport, limit, |stream| stream).await
-}
-
-/// Like [`connect`], and passes each connection of the channel through `wrap`.
-pub async fn connect_with<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
-    endpoint: Endpoint,
-    transport: &Transport,
-    limit: Duration,
-    wrap: impl FnOnce(Stream) -> S + Clone + Send + 'static,
-) -> Result<Channel, ConnectError> {
-    let transport = transport.clone();
-    let connector = service_fn(move |uri: Uri| {
-        let transport = transport.clone();
-        let wrap = wrap.clone();
-        let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-        Box::pin(async move { connect_stream(&address, &transport, limit).await.map(wrap).map(TokioIo::new) })
-    });
-    endpoint.connect_with_connector(connector).await.map_err(ConnectError::Failed)
-}
-
-/// Like [`connect`], for a caller that speaks HTTP/2 itself. The error is the message of the innermost cause.
-pub async fn connect_stream(address: &str, transport: &Transport, limit: Duration) -> Result<Stream, String> {
-    // The handshake below returns no identity, so the node and the cluster id are never compared.
-    let anyone = Node::Controller(address.to_owned());
-    let target = Target::new(anyone, address, &ClusterId(String::new()), transport, limit);
-    let reached = target.dial(|stream| async { Ok((stream, None)) }).await;
-    reached.map(|it| it.connection).map_err(|error| error.to_string())
 }
 
 /// Adapts the connections that [`Transport::accept`] has authenticated to tonic's server.

@@ -8,13 +8,10 @@ use serde::{Deserialize, Serialize};
 pub struct DiskEvidence {
     pub broker: BrokerId,
     /// The partitions whose background sync is queued or running.
-    #[serde(default)]
     pub syncs: WaitingWork,
     /// The groups of deleted files whose delete delay has passed, and that still have to be removed.
-    #[serde(default)]
     pub removals: WaitingWork,
     /// The stray directories, or `None` until the broker has looked for them.
-    #[serde(default)]
     pub strays: Option<StrayDirectories>,
 }
 

@@ -1,0 +1,53 @@
+//! What an answer is about, and the kinds of evidence that it rests on.
+
+use serde::{Deserialize, Serialize};
+
+/// What the user has asked about.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Subject {
+    #[default]
+    Cluster,
+    /// A topic, with the groups that read it.
+    Topic(String),
+    /// A group, with the topics that it reads.
+    Group(String),
+}
+
+/// The kind of cluster, which decides the settings that the advice may name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Product {
+    #[default]
+    Minikafka,
+    /// Apache Kafka, or whatever else speaks its protocol.
+    Kafka,
+    Redpanda,
+}
+
+/// A kind of evidence. Each rule declares the kinds that it needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EvidenceKind {
+    /// Each node's report of itself and its peers.
+    Nodes,
+    /// Leaders, ISRs and advertised addresses.
+    Metadata,
+    /// Connections to the advertised addresses, from where the command runs.
+    Addresses,
+    /// The connections, requests and writes that brokers have refused.
+    Refusals,
+    /// The leaders' offsets, segments and followers, and their history.
+    Logs,
+    Transactions,
+    Groups,
+    /// Reassignments.
+    Moves,
+    /// The ISR changes that happened before the query.
+    IsrHistory,
+    /// The rebalances, refusals and expiries that happened before the query.
+    GroupHistory,
+    /// The segments of the logs, and how far they are compacted.
+    Segments,
+    /// A kind that a later release has added.
+    #[serde(other)]
+    Other,
+}
