@@ -4,9 +4,5 @@ use std::path::Path;
 
 /// Quotes a path if a shell would split or expand it.
 pub(crate) fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) {
-        return text.into_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    minikafka_model::text::shell_word(&path.to_string_lossy()).into_owned()
 }

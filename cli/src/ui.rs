@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use minikafka_client::{Client, ClientBuilder};
 use minikafka_cluster::{Http, StopSignals};
-use minikafka_command::{ClientKind, Failure, Outcome, bare_address, errln, print_line, read_text};
+use minikafka_command::{ClientKind, Failure, Outcome, bare_address, errln, print_line, read_commented};
 use minikafka_lab::view::Role;
 use minikafka_lab_engine::{Agent, Launcher};
+use minikafka_model::encoding::{Comments, decode_file};
 use minikafka_model::properties;
 use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_security::config_provider::ConfigProviders;
@@ -185,8 +186,10 @@ fn read_recording(path: &Path) -> Outcome<String> {
     if fs::metadata(path).is_ok_and(|it| it.len() > MAX_RECORDING_BYTES) {
         return Err(unreadable(format!("it is larger than {} MiB", MAX_RECORDING_BYTES >> 20)));
     }
-    let text = fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
-    if !text.trim_start_matches('\u{feff}').trim_start().starts_with('{') {
+    let text = fs::read(path)
+        .and_then(|bytes| decode_file(&bytes, path, Comments::None))
+        .map_err(|error| unreadable(error.to_string()))?;
+    if !text.trim_start().starts_with('{') {
         return Err(unreadable("it is not a recording; name a .jsonl file".to_owned()));
     }
     Ok(text)
@@ -206,8 +209,8 @@ fn admin_client(settings: &[(String, String)]) -> Outcome<ClientBuilder> {
 /// Reads the file of `--command-config`, and resolves the placeholders of its config providers.
 fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {
     let Some(file) = file else { return Ok(Vec::new()) };
-    let text =
-        read_text(file).map_err(|it| Failure::usage(format!("cannot read {}: {it}", file.display())))?;
+    let text = read_commented(file, Comments::Properties)
+        .map_err(|it| Failure::usage(format!("cannot read {}: {it}", file.display())))?;
     let mut settings = properties::parse(&text);
     let mut providers = ConfigProviders::default();
     // The entries that configure a provider are not client settings.

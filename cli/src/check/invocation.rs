@@ -73,7 +73,6 @@ fn quote(word: &str) -> String {
             [quote(&word[..password.start()]), shell_variable("PASSWORD"), quote(&word[password.end()..])]
                 .concat()
         }
-        None if word.is_empty() => "''".to_owned(),
         None => quoted(Path::new(word)),
     }
 }

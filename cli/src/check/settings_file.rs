@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 use minikafka_codec::SchemaFile;
-use minikafka_command::{Failure, Outcome, errln, printable, read_text};
+use minikafka_command::{Failure, Outcome, errln, printable, read_commented};
+use minikafka_model::encoding::Comments;
 use toml::{Table, Value};
 
 use crate::args::Check;
@@ -95,7 +96,7 @@ fn warn_of_dropped_variables(path: &Path, in_file: &[String], given: &ArgMatches
 }
 
 fn read_table(path: &Path) -> Result<Table, String> {
-    let text = read_text(path).map_err(|error| format!("cannot read it: {error}"))?;
+    let text = read_commented(path, Comments::Hash).map_err(|error| format!("cannot read it: {error}"))?;
     text.parse().map_err(|error: toml::de::Error| {
         let before = text.bytes().take(error.span().map_or(0, |it| it.start));
         format!("line {}: {}", before.filter(|it| *it == b'\n').count() + 1, error.message())

@@ -88,18 +88,10 @@ pub(super) fn send(target: &QueryTarget, route: &str, params: &[(&str, String)])
 }
 
 fn query_node(http: &Http, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
-    let params: Vec<String> =
-        params.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
-    let path = format!("/v1/{route}?{}", params.join("&"));
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(params).finish();
+    let path = format!("/v1/{route}?{query}");
     let http = http.clone().with_timeout(NODE_TIMEOUT);
     run(async { http.get(&path).await.map_err(|error| http_failure(&error)) })
-}
-
-fn percent_encode(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
 }
 
 /// Parses `--at` into a loopback address. Prints a note, once, if the value names another host.

@@ -27,20 +27,21 @@ use std::path::Path;
 use std::sync::Arc;
 
 use minikafka_cluster::Http;
-use minikafka_command::{Failure, Outcome, errln, read_text};
+use minikafka_command::{Failure, Outcome, errln, read_commented};
 use minikafka_lab::view;
 use minikafka_lab_engine::{Agent, Supervisor, serve_agent};
 use minikafka_model::config::{Resolved, broker_key, check_pem_value, is_secret, keys};
+use minikafka_model::encoding::Comments;
 use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
-
-use crate::args::Container;
 use process::NodeProcess;
 use program::Program;
 use role::Role;
 use settings::Settings;
 use signals::Signals;
+
+use crate::args::Container;
 
 /// Where Apache's image looks for a mounted configuration.
 const MOUNTED: &str = "/mnt/shared/config";
@@ -139,7 +140,7 @@ fn read_mounted_config(path: Option<&Path>) -> Outcome<Option<(String, String)>>
     let directories = [MOUNTED].into_iter().chain(bitnami::CONFIG_DIRECTORIES);
     let found = directories.map(|it| Path::new(it).join("server.properties")).find(|it| it.is_file());
     let Some(path) = path.or(found.as_deref()) else { return Ok(None) };
-    read_text(path)
+    read_commented(path, Comments::Properties)
         .map(|text| Some((path.display().to_string(), text)))
         .map_err(|error| Failure::error(format!("configuration {}: {error}", path.display())))
 }

@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use minikafka_command::{bare_address, read_text};
+use minikafka_command::{bare_address, read_commented};
+use minikafka_model::encoding::Comments;
 use minikafka_model::properties;
 use minikafka_node::{DERIVED_HEADING, key_of_variable, may_be_empty};
 use minikafka_security::sasl::JaasFile;
@@ -154,7 +155,9 @@ fn complete_log_dirs(sources: &mut Sources) {
 /// Applies the settings in [`FORMAT_FILE`], and returns the value of its [`QUORUM_FLAGS`] entry.
 fn apply_storage_format(sources: &mut Sources) -> String {
     let mut quorum_flags = String::new();
-    for (_, key, value) in properties::parse(&read_text(sources.path(FORMAT_FILE)).unwrap_or_default()) {
+    for (_, key, value) in properties::parse(
+        &read_commented(sources.path(FORMAT_FILE), Comments::Properties).unwrap_or_default(),
+    ) {
         if key == QUORUM_FLAGS {
             quorum_flags = value;
         } else if !value.is_empty() {

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use minikafka_cluster::{Error, NodeSettings, Shape, config_directory, write_atomically};
-use minikafka_command::{Failure, Outcome, read_text};
+use minikafka_command::{Failure, Outcome, read_commented, read_text};
 use minikafka_model::config::{broker_key, keys, redacted};
+use minikafka_model::encoding::Comments;
 use minikafka_model::properties;
 use serde::{Deserialize, Serialize};
 
@@ -214,7 +215,7 @@ fn last_deletion_settings(directory: &Path) -> Outcome<BTreeMap<String, Values>>
         }
 
         let path = config_directory(directory).join(format!("{name}.properties"));
-        let text = match read_text(&path) {
+        let text = match read_commented(&path, Comments::Properties) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             text => text.map_err(Error::at(&path))?,
         };

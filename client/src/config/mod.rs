@@ -23,6 +23,7 @@ use keys::WITHOUT_EFFECT;
 pub use keys::{ClientConfig, ConfigKey, KEYS};
 pub use librdkafka::canonical_key;
 use minikafka_model::config::{SecurityProtocol, check_pem_value, is_key_like, misspelled_key};
+use minikafka_model::encoding::{Comments, read_text};
 use minikafka_model::properties;
 use minikafka_security::Secret;
 use minikafka_security::config_provider::ConfigProviders;
@@ -214,7 +215,7 @@ impl Settings {
     /// Applies every setting of a `.properties` file.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<(), ConfigError> {
         let text = std::fs::File::open(path)
-            .and_then(properties::read_text)
+            .and_then(|file| read_text(file, path, Comments::Properties))
             .map_err(|error| ConfigError::File(format!("{} cannot be read: {error}", path.display())))?;
         for (line, key, value) in properties::parse(&text) {
             let named = |error: ConfigError| ConfigError::File(format!("{}:{line}: {error}", path.display()));

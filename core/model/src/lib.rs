@@ -8,6 +8,7 @@ pub mod acl;
 pub mod batch;
 pub mod checksum;
 pub mod config;
+pub mod encoding;
 mod error_code;
 pub mod error_text;
 mod founding;

@@ -1,60 +1,6 @@
-//! Reads and writes Java's `.properties` format, in the encodings that editors save.
-
-use std::io::{self, Read};
-
-/// The largest input that [`read_text`] accepts, in bytes.
-pub const MAX_TEXT_BYTES: u64 = 16 << 20;
+//! Reads and writes Java's `.properties` format.
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
-
-/// Reads a text file to its end and decodes it with [`decode`].
-///
-/// # Errors
-/// Reading fails, or the input is larger than [`MAX_TEXT_BYTES`] or binary.
-pub fn read_text(source: impl Read) -> io::Result<String> {
-    let invalid = |problem: String| Err(io::Error::new(io::ErrorKind::InvalidData, problem));
-    let mut bytes = Vec::new();
-    // Read one byte more than the limit, to detect a file that exceeds it.
-    if source.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_TEXT_BYTES {
-        return invalid(format!("the file is larger than the limit of {} MiB", MAX_TEXT_BYTES >> 20));
-    }
-    let text = decode(&bytes);
-    if text.contains('\0') {
-        return invalid("the file contains binary data; expected text in UTF-8 or UTF-16".to_owned());
-    }
-    Ok(text)
-}
-
-/// Decodes UTF-8 or UTF-16, each with or without a byte order mark.
-///
-/// A line that is not valid UTF-8 is read as Latin-1, as Java reads it. A comment in any ASCII-compatible
-/// encoding is therefore harmless and does not affect the other lines.
-pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        // If the number of bytes is odd, the last byte is replaced by the unpaired surrogate 0xd800, which
-        // `from_utf16_lossy` turns into U+FFFD.
-        let units: Vec<u16> = bytes.chunks(2).map(|pair| pair.try_into().map_or(0xd800, unit)).collect();
-        String::from_utf16_lossy(&units)
-    };
-
-    // Each arm matches its encoding with a byte order mark, which is dropped, or without one. Without a mark,
-    // UTF-16 is recognized by its first character: an ASCII byte followed (little-endian) or preceded
-    // (big-endian) by a zero byte.
-    match bytes {
-        [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            let mut text = String::with_capacity(rest.len());
-            for line in rest.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
-                match std::str::from_utf8(line) {
-                    Ok(line) => text.push_str(line),
-                    Err(_) => text.extend(line.iter().copied().map(char::from)),
-                }
-            }
-            text
-        }
-    }
-}
 
 /// Returns the line number, key and value of every setting, in order.
 ///
@@ -149,8 +95,8 @@ fn unescape(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn settings(bytes: &[u8]) -> Vec<String> {
-        let parsed = parse(&read_text(bytes).expect("text"));
+    fn settings(text: &str) -> Vec<String> {
+        let parsed = parse(text);
         parsed.iter().map(|(line, key, value)| format!("{line}|{key}|{value}")).collect()
     }
 
@@ -169,30 +115,7 @@ mod tests {
             "13|last|=",
         ];
         for ending in ["\n", "\r\n", "\r"] {
-            assert_eq!(settings(text.replace('\n', ending).as_bytes()), expected, "{ending:?}");
+            assert_eq!(settings(&text.replace('\n', ending)), expected, "{ending:?}");
         }
-    }
-
-    #[test]
-    fn unicode_encodings_are_detected() {
-        for text in ["a=é\r\n", "\u{feff}a=é\r\n"] {
-            assert_eq!(decode(text.as_bytes()), "a=é\r\n");
-            for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                let bytes: Vec<u8> = text.encode_utf16().flat_map(order).collect();
-                assert_eq!(decode(&bytes), "a=é\r\n");
-            }
-        }
-    }
-
-    #[test]
-    fn comments_in_legacy_encodings_do_not_affect_values() {
-        // The GBK comment ends with a character whose second byte is a backslash.
-        assert_eq!(settings(b"# caf\xe9\n# \xc5\xe4\x85\x5c\na=\xc3\xa9\nb=\xe9"), ["3|a|é", "4|b|é"]);
-    }
-
-    #[test]
-    fn endless_and_binary_input_is_rejected() {
-        assert!(read_text(io::repeat(b'a')).is_err_and(|error| error.to_string().contains("16 MiB")));
-        assert!(read_text(&b"PK\x03\x04\0\0"[..]).is_err_and(|error| error.to_string().contains("binary")));
     }
 }

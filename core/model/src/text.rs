@@ -45,6 +45,11 @@ fn escape(text: &str, kept: &[char]) -> String {
     escaped
 }
 
+/// Quotes a word of a printed command, if a shell would split or expand it.
+pub fn shell_word(word: &str) -> std::borrow::Cow<'_, str> {
+    shlex::Quoter::new().allow_nul(true).quote(word).expect("only a zero byte can be refused")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -160,6 +160,8 @@ struct Transaction {
 #[derive(Debug, Default, Clone)]
 pub struct TransactionHistory {
     transactions: BTreeMap<TransactionId, Transaction>,
+    /// What the messages call a partition, if not `partition N`.
+    names: BTreeMap<i32, String>,
     /// The partitions whose final read reached the high watermark.
     complete: Vec<i32>,
     /// The last offset of each partition that was passed to `consumed`.
@@ -171,6 +173,15 @@ pub struct TransactionHistory {
 }
 
 impl TransactionHistory {
+    /// Gives a partition a name for the messages, such as that of its topic if the history has several.
+    pub fn name_partition(&mut self, partition: i32, name: String) {
+        self.names.insert(partition, name);
+    }
+
+    fn name(&self, partition: i32) -> String {
+        self.names.get(&partition).cloned().unwrap_or_else(|| format!("partition {partition}"))
+    }
+
     /// Records that a transaction is about to send a record, and returns the record's id.
     pub fn sent(&mut self, transaction: TransactionId, partition: i32) -> TransactionalRecord {
         let writes = &mut self.entry(transaction).writes;
@@ -213,7 +224,8 @@ impl TransactionHistory {
 
     /// Records that a `read_committed` consumer received a record. Records may be read any number of times.
     pub fn read(&mut self, partition: i32, offset: Offset, record: TransactionalRecord) {
-        let place = format_args!("partition {partition}, offset {offset}");
+        let name = self.name(partition);
+        let place = format_args!("{name}, offset {offset}");
         let Some(write) = self.write(partition, record) else {
             let text = format_args!("{place} holds {record}, which nobody sent there");
             return self.found_so_far.add(TransactionAnomaly::MisplacedRecord, text);
@@ -249,6 +261,7 @@ impl TransactionHistory {
         high_watermark: Offset,
         records: impl IntoIterator<Item = (Offset, TransactionalRecord)>,
     ) {
+        let name = self.name(partition);
         let mut latest = BTreeMap::new();
         for (offset, record) in records {
             self.read(partition, offset, record);
@@ -258,8 +271,7 @@ impl TransactionHistory {
             // The consumer has skipped a record if it never received it, but has received a later one.
             let was_skipped = !write.consumed && self.consumed.get(&partition) > Some(&offset);
             if was_skipped {
-                let text =
-                    format_args!("partition {partition}, offset {offset}: the consumer skipped {record}");
+                let text = format_args!("{name}, offset {offset}: the consumer skipped {record}");
                 self.found_so_far.add(TransactionAnomaly::LostCommit, text);
             }
 
@@ -267,14 +279,14 @@ impl TransactionHistory {
             if let Some(before) = latest.insert(record.transaction.producer, record)
                 && before > record
             {
-                let text = format_args!("partition {partition}, offset {offset}: {record} follows {before}");
+                let text = format_args!("{name}, offset {offset}: {record} follows {before}");
                 self.found_so_far.add(TransactionAnomaly::MisplacedRecord, text);
             }
         }
 
         if last_stable_offset < high_watermark {
             let text = format_args!(
-                "partition {partition}: the last stable offset stays at {last_stable_offset}, below the high \
+                "{name}: the last stable offset stays at {last_stable_offset}, below the high \
                  watermark {high_watermark}"
             );
             self.found_so_far.add(TransactionAnomaly::HangingTransaction, text);
@@ -291,6 +303,7 @@ impl TransactionHistory {
         replica: BrokerId,
         records: impl IntoIterator<Item = (Offset, TransactionalRecord)>,
     ) {
+        let name = self.name(partition);
         let mut latest = BTreeMap::new();
         for (offset, record) in records {
             self.read(partition, offset, record);
@@ -301,9 +314,7 @@ impl TransactionHistory {
 
         for ((producer, key), record) in self.last_committed_by_key(partition) {
             if latest.get(&(producer, key)) < Some(&record) {
-                let text = format_args!(
-                    "partition {partition}: broker {replica} lacks {record}, the last of key {key}"
-                );
+                let text = format_args!("{name}: broker {replica} lacks {record}, the last of key {key}");
                 self.found_so_far.add(TransactionAnomaly::LostCommit, text);
             }
         }
@@ -381,7 +392,7 @@ impl TransactionHistory {
 
         let writes = &transaction.writes;
         let missing = match writes.iter().find(|w| !w.in_final_read && self.complete.contains(&w.partition)) {
-            Some(write) => format!("a record in partition {}", write.partition),
+            Some(write) => format!("a record in {}", self.name(write.partition)),
             None if lacks_offset => "its group offset".to_owned(),
             None => return None,
         };

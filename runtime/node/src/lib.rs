@@ -70,7 +70,6 @@ pub use load_config::{
 pub use log_output::{flush_log, rotate_log};
 pub use log_rotation::{ROTATED_LOG_VARIABLE, rotate_if_full, rotated_logs};
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
-pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;
 pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds, start_malloc_trimmer};

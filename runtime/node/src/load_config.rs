@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use minikafka_model::config::{Given, Note, Resolved, Source, broker_key, resolve};
+use minikafka_model::encoding::{Comments, read_text};
 use minikafka_model::properties;
 use minikafka_security::sasl::JaasFile;
 
@@ -71,7 +72,7 @@ pub fn load_config(
 
 pub(crate) fn read_config_file(file: &Path) -> Result<String, ConfigProblems> {
     std::fs::File::open(file)
-        .and_then(properties::read_text)
+        .and_then(|source| read_text(source, file, Comments::Properties))
         .map_err(|error| ConfigProblems(vec![format!("{} cannot be read: {error}", file.display())]))
 }
 

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
 use minikafka_model::config::split_log_dirs;
+use minikafka_model::encoding::{Comments, read_text};
 use minikafka_model::properties;
 
 use crate::java_pattern::JavaPattern;
@@ -112,13 +113,19 @@ impl ConfigProviders {
                 }
             }
             Some("FileConfigProvider") => {
-                let text = read_file(&check_allowed_path(path, setting("param.allowed.paths"))?)?;
+                let text = read_file(
+                    &check_allowed_path(path, setting("param.allowed.paths"))?,
+                    Comments::Properties,
+                )?;
                 let found = properties::parse(&text).into_iter().rfind(|(_, name, _)| name == key);
                 found.map(|(.., value)| value).ok_or_else(|| "the file does not set this key".to_owned())
             }
             Some("DirectoryConfigProvider") if key.contains('/') => Err("expected a file name".to_owned()),
             Some("DirectoryConfigProvider") => {
-                let text = read_file(&check_allowed_path(path, setting("param.allowed.paths"))?.join(key))?;
+                let text = read_file(
+                    &check_allowed_path(path, setting("param.allowed.paths"))?.join(key),
+                    Comments::None,
+                )?;
                 // Editors and `echo` add a line end, which would stay inside the quotes of a JAAS option.
                 Ok(text.trim_end_matches(['\r', '\n']).to_owned())
             }
@@ -130,9 +137,9 @@ impl ConfigProviders {
     }
 }
 
-fn read_file(path: &Path) -> Result<String, String> {
+fn read_file(path: &Path, comments: Comments) -> Result<String, String> {
     File::open(path)
-        .and_then(properties::read_text)
+        .and_then(|file| read_text(file, path, comments))
         .map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 

@@ -63,19 +63,28 @@ impl JavaPattern {
     }
 
     /// Replaces every match, as `String.replaceAll` does. A reference to a missing group stays as it is
-    /// written. Unlike in Java, `.*` does not also match the empty text at the end.
+    /// written. As in Java, `.*` also matches the empty text at the end.
     ///
     /// # Errors
     /// A match takes too long.
     pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, PatternError> {
         let mut replaced = String::new();
         let mut end = 0;
-        for groups in self.unanchored.captures_iter(text) {
-            let groups = groups.or(Err(PatternError::TooSlow))?;
+        // Where the next search begins, or `None` after an empty match at the end.
+        let mut next = Some(0);
+        while let Some(from) = next
+            && let Some(groups) =
+                self.unanchored.captures_from_pos(text, from).or(Err(PatternError::TooSlow))?
+        {
             let found = groups.get(0).expect("group 0 is the match").range();
             replaced.push_str(&text[end..found.start]);
             self.expand(replacement, &groups, &mut replaced);
             end = found.end;
+            next = if found.is_empty() {
+                text[end..].chars().next().map(|c| end + c.len_utf8())
+            } else {
+                Some(end)
+            };
         }
         Ok(replaced + &text[end..])
     }

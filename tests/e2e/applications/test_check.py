@@ -95,7 +95,7 @@ def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path
     assert "[2/2] write-rejected: BROKEN" in result.stderr
     suite = ET.parse(tmp_path / "out.xml").getroot()
     assert (suite.get("tests"), suite.get("failures")) == ("2", "1")
-    assert re.match(evidence, suite.find("testcase[@name='write-rejected']/failure").get("message"))
+    assert re.match(evidence, suite.find("testsuite/testcase[@name='write-rejected']/failure").get("message"))
 
     if not in_browser:
         return
@@ -196,7 +196,7 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
     (baseline,) = report["scenarios"]
     assert (code, baseline["crashes"]) == (3, 3)
     assert re.fullmatch(r"no \x1b\[2J<config> at 127\.0\.0\.1:\d+,.*", baseline["output_tail"][-2])
-    assert "<config>" in ET.parse(tmp_path / "out.xml").find("testcase/error").text
+    assert "<config>" in ET.parse(tmp_path / "out.xml").find("testsuite/testcase/error").text
     code, report = check(tmp_path, *TOPICS, "--", "./missing")
     assert code == 3 and 'cannot run "./missing"' in report["scenarios"][0]["reason"]
 

@@ -52,7 +52,7 @@ def test_a_team_accepts_the_loss_in_one_of_two_outputs(tmp_path):
     )
     assert runs(report)["write-rejected:topic=audit"] == "accepted"
     assert runs(report)["write-rejected:topic=out"] == "held"
-    assert "best <effort>" in ET.parse(tmp_path / "out.xml").find("testcase/system-out").text
+    assert "best <effort>" in ET.parse(tmp_path / "out.xml").find("testsuite/testcase/system-out").text
     assert "group billing, which no fault has reached" in [it["risk"] for it in report["untested"]]
 
 

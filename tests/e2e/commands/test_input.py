@@ -79,7 +79,7 @@ def test_server_file_encodings(restart, encoding):
 
 
 def test_json_file_encodings(node, save):
-    file = save('{"note": "café",\n"partitions": [{"topic": "orders", "partition": 0}]}\n')
+    file = save('{"note": "cafe",\n"partitions": [{"topic": "orders", "partition": 0}]}\n')
     flags = ["--bootstrap-server", node.kafka, "--election-type", "preferred", "--path-to-json-file", file]
     assert b"orders-0" in minikafka("kafka-leader-election", *flags).stdout_bytes
     clean = ROOT / "docs/reference/performance/failover.json"
@@ -105,9 +105,24 @@ def test_standard_input_encodings(node, topic, command, encoding):
 
 
 def test_binary_records_are_unchanged(node, topic):
-    records = b"\xff\xfe\x00\x01\ncaf\xe9\n"
+    records = b"\xff\xfd\x00\x01\ncaf\xe9\n\xff\xfe\n"
     minikafka("produce", topic, bootstrap=node.kafka, stdin=records)
     assert consume(node, topic) == records
+
+
+def test_input_with_the_mark_of_utf16_that_is_no_text_is_an_error(node, topic):
+    done = minikafka("produce", topic, bootstrap=node.kafka, stdin=b"\xff\xfe\x00\x01\ncaf\xe9\n!", code=1)
+    assert "byte order mark of UTF-16" in done.stderr
+
+
+def test_a_value_in_latin1_is_an_error_whose_command_converts_the_file(node, tmp_path):
+    file = tmp_path / "my client.properties"
+    file.write_bytes("# café\nclient.id=café\n".encode("latin-1"))
+    error = minikafka("topic list", "--command-config", file, bootstrap=node.kafka, code=2).stderr
+    assert "line 2 is not UTF-8" in error
+
+    subprocess.run(error.split("convert it: ")[1].splitlines()[0], shell=True, check=True)
+    assert "orders" in minikafka("topic list", "--command-config", f"{file}.utf8", bootstrap=node.kafka).stdout
 
 
 def test_consume_starts_where_the_client_file_says(node, topic, tmp_path):

@@ -72,16 +72,17 @@ def test_other_servers(response, code, text):
     assert result.returncode == code and text in result.stderr and address in result.stderr, result
 
 
-def test_an_older_broker_is_queried_over_http():
+def test_a_local_node_is_queried_over_http_if_its_broker_declines():
     def kafka(client):
         if client.recv(65536):
             client.sendall(struct.pack(">iihbib", 12, 1, 0, 1, 0, 0))
 
     def http(client):
+        lists = ["findings", "incidents", "checked", "not_checked", "reading_order", "remarks"]
         body = {
             b"/v1/state": {"broker": {"id": 1}},
             b"/v1/config": {"config": [{"name": "listeners", "value": f"PLAINTEXT://:{own.split(':')[1]}"}]},
-            b"/v1/explain?topic=t": {"text": "From HTTP."},
+            b"/v1/explain?topic=t": {"text": "From HTTP.", "omitted_findings": 0} | dict.fromkeys(lists, ()),
         }[client.recv(65536).split()[1]]
         client.sendall(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n" + json.dumps(body).encode())
 

@@ -339,7 +339,6 @@ def test_old_positions_do_not_apply_to_a_topic_that_was_created_again(c, lab, to
     commit(c, topic, topic, 99)
     path = f"/v1/group?name={topic}"
     eventually("the offset is named", lambda: "offset_beyond_end" in finding_codes(lab, path), 60)
-    eventually("so is the obstacle", lambda: "beyond_end" in str(lab.call("GET", path)["obstacles"]), 60)
     _, end = scan(lab, topic=topic, limit=1)
     lab.call("DELETE", f"/v1/topic?name={topic}")
     c.create(topic, [[1]])

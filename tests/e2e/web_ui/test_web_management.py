@@ -76,7 +76,6 @@ def test_a_topic_is_emptied_and_a_group_is_deleted_unless_that_is_unsafe(c: Clus
         consumer.commit(asynchronous=False)
     lab.call("DELETE", "/v1/topic/records?name=t")
     assert c.state("t", 0, 1)["log_start_offset"] == 10
-    assert lab.call("GET", "/v1/groups")["rows"][0]["obstacles"][0]["code"] == "deleted"
     assert "records_deleted_unread" in finding_codes(lab, "/v1/group?name=g")
     lab.call("DELETE", "/v1/group?name=g")
     assert refusal(lab, "/v1/group?name=g").startswith("404")

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_client::{Client, Producer};
 use minikafka_command::{ClientKind, Failure, Outcome, connect, connect_as, errln, print_line, run};
+use minikafka_model::encoding::{Comments, decode_file};
 use tokio::time::Instant;
 
 use crate::args::Produce;
@@ -76,7 +77,7 @@ fn read_payloads(path: &Path) -> io::Result<String> {
     if length as u64 == MAX_PAYLOAD_FILE_BYTES {
         return Err(io::Error::other("a payload file must be smaller than 1 GiB"));
     }
-    Ok(minikafka_model::properties::decode(&bytes))
+    decode_file(&bytes, path, Comments::None)
 }
 
 /// Reads the values in a payload file. There is at least one.

@@ -22,7 +22,7 @@ use crate::options::Options;
 use crate::recorder::Recorder;
 use crate::replica_log;
 use crate::schedule::Schedule;
-use crate::topics::{COMPACTED, COMPACTED_PARTITION};
+use crate::topics::{COMPACTED, COMPACTED_PARTITION, TRANSACTIONAL, TRANSACTIONAL_PARTITIONS};
 use crate::verdict::{Outcome, Verdict};
 use crate::workload::Workload;
 
@@ -97,7 +97,12 @@ pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Ver
         on_event(event);
     };
 
-    let recorder = Arc::default();
+    let mut recorder = Recorder::default();
+    recorder.transactions.name_partition(COMPACTED_PARTITION, format!("{COMPACTED}-0"));
+    for index in 0..TRANSACTIONAL_PARTITIONS {
+        recorder.transactions.name_partition(index, format!("{TRANSACTIONAL}-{index}"));
+    }
+    let recorder = Arc::new(recorder.into());
     let result = Box::pin(supervise(options, &cluster, &recorder, signals, &report)).await;
     cluster.kill_all();
     let mut recorder = recorder.lock();

@@ -1,33 +1,30 @@
 //! Writes a report as JUnit XML, which CI servers display.
 
-use crate::report::{Report, ScenarioReport, Status, seconds};
+use std::time::Duration;
 
-/// Escapes text for an attribute or an element. XML has no form for most control characters.
-fn escape(text: &str) -> String {
-    let escaped = text.chars().map(|it| match it {
-        '<' | '>' | '&' | '"' | '\n' => format!("&#{};", u32::from(it)),
-        _ if it.is_control() || matches!(it, '\u{fffe}' | '\u{ffff}') => it.escape_default().to_string(),
-        _ => it.to_string(),
-    });
-    escaped.collect()
-}
+use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
-fn test_case(guarantee: &str, scenario: &ScenarioReport, status: Status) -> String {
+use crate::report::{Report, ScenarioReport, Status};
+
+const SUITE: &str = "minikafka check";
+
+fn test_case(guarantee: &str, scenario: &ScenarioReport, status: Status) -> TestCase {
     let details = scenario.details();
-    let message = escape(details.first().map_or("", String::as_str));
-    let text = escape(&details.join("\n"));
-    let body = match status {
-        Status::Held if details.is_empty() => String::new(),
-        Status::Held | Status::Accepted => format!("<system-out>{text}</system-out>"),
-        Status::NotApplicable => format!("<skipped message=\"{message}\"/>"),
-        Status::Inconclusive => format!("<error message=\"{message}\">{text}</error>"),
-        Status::Broken => format!("<failure message=\"{message}\">{text}</failure>"),
+    let mut outcome = match status {
+        Status::Held | Status::Accepted => TestCaseStatus::success(),
+        Status::NotApplicable => TestCaseStatus::skipped(),
+        Status::Inconclusive => TestCaseStatus::non_success(NonSuccessKind::Error),
+        Status::Broken => TestCaseStatus::non_success(NonSuccessKind::Failure),
     };
-    let name = scenario.name;
-    let time = seconds(scenario.duration_ms);
-    format!(
-        "  <testcase classname=\"minikafka.{guarantee}\" name=\"{name}\" time=\"{time}\">{body}</testcase>\n"
-    )
+    outcome.set_message(details.first().map_or("", String::as_str)).set_description(details.join("\n"));
+
+    let mut case = TestCase::new(scenario.name, outcome);
+    case.set_classname(format!("minikafka.{guarantee}"))
+        .set_time(Duration::from_millis(scenario.duration_ms));
+    if matches!(status, Status::Held | Status::Accepted) && !details.is_empty() {
+        case.set_system_out(details.join("\n"));
+    }
+    case
 }
 
 impl Report {
@@ -40,17 +37,13 @@ impl Report {
             reason: Some("the check was interrupted".to_owned()),
             ..ScenarioReport::default()
         };
-        let scenarios = || self.scenarios.iter().chain(self.interrupted.then_some(&interruption));
-        let status_of = |row: &ScenarioReport| row.effective_status(self.fail_on_warning);
-        let count = |status| scenarios().filter(|it| status_of(it) == status).count();
-        let [failures, errors, skipped] =
-            [Status::Broken, Status::Inconclusive, Status::NotApplicable].map(count);
-        let cases: String = scenarios().map(|it| test_case(self.guarantee, it, status_of(it))).collect();
-        format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"minikafka check\" tests=\"{}\" \
-             failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{}\">\n{cases}</testsuite>\n",
-            scenarios().count(),
-            seconds(self.duration_ms)
-        )
+        let scenarios = self.scenarios.iter().chain(self.interrupted.then_some(&interruption));
+        let cases =
+            scenarios.map(|it| test_case(self.guarantee, it, it.effective_status(self.fail_on_warning)));
+
+        let mut suite = TestSuite::new(SUITE);
+        suite.add_test_cases(cases).set_time(Duration::from_millis(self.duration_ms));
+        let mut report = quick_junit::Report::new(SUITE);
+        report.add_test_suite(suite).to_string().expect("writing to a string cannot fail")
     }
 }

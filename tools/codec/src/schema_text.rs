@@ -3,13 +3,14 @@
 use std::fs::File;
 use std::path::Path;
 
-use minikafka_model::properties::read_text;
+use minikafka_model::encoding::{Comments, read_text};
 
 use crate::budget::check_size;
 use crate::error::Error;
 use crate::limits::MAX_SCHEMA_BYTES;
 
 pub(crate) fn read(path: &Path) -> Result<String, Error> {
-    let text = File::open(path).and_then(read_text).map_err(Error::invalid)?;
+    let text =
+        File::open(path).and_then(|file| read_text(file, path, Comments::Slashes)).map_err(Error::invalid)?;
     check_size(text.len(), MAX_SCHEMA_BYTES).map(|()| text)
 }

@@ -5,13 +5,14 @@ use std::sync::Once;
 use std::time::Duration;
 
 use minikafka_client::{Client, ClientBuilder, ConfigError, canonical_key};
+use minikafka_model::encoding::Comments;
 use minikafka_model::properties;
 
 use crate::client_file::ClientKind;
 use crate::errln;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{BOOTSTRAP, Connection, duration};
-use crate::input::read_text;
+use crate::input::read_commented;
 
 /// The default of `--timeout` for requests.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,7 +77,7 @@ fn command_line_settings<'a>(flags: &'a Connection, extra: &[(&'a str, &'a str)]
 
 /// Returns the line number, key and value of each setting in a configuration file.
 fn read_settings(path: &Path) -> Outcome<Vec<(usize, String, String)>> {
-    let text = read_text(path)
+    let text = read_commented(path, Comments::Properties)
         .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", path.display())))?;
     let settings = properties::parse(&text);
 

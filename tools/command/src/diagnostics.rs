@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_client::{Address, Connector, Error};
 use minikafka_model::acl::Operation;
+use minikafka_model::encoding::Comments;
 use minikafka_model::error_text::is_query_denied;
 use minikafka_model::{ErrorCode, properties};
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
@@ -23,7 +24,7 @@ use crate::client_builder::builder;
 use crate::client_file::ClientKind;
 use crate::failure::{Declined, Failure, Kind, Outcome};
 use crate::flags::{BOOTSTRAP, Connection, bare_address};
-use crate::input::read_text;
+use crate::input::read_commented;
 use crate::permission::{Permission, denial_hint};
 use crate::runtime::run;
 
@@ -109,7 +110,9 @@ impl Connection {
     /// be read again.
     pub fn setting(&self, name: &str) -> Option<String> {
         let file = self.command_config.iter().filter(|file| file.is_file());
-        let lines = file.filter_map(|file| read_text(file).ok()).flat_map(|text| properties::parse(&text));
+        let lines = file
+            .filter_map(|file| read_commented(file, Comments::Properties).ok())
+            .flat_map(|text| properties::parse(&text));
         let given = lines.map(|(_, key, value)| (key, value)).chain(self.set.iter().cloned());
         given.rev().find(|(key, _)| key == name).map(|(_, value)| value)
     }
@@ -129,7 +132,7 @@ impl Connection {
             return String::new();
         }
 
-        let Ok(text) = read_text(file) else { return String::new() };
+        let Ok(text) = read_commented(file, Comments::Properties) else { return String::new() };
         let line = properties::parse(&text).into_iter().rfind(|(_, key, _)| key == KEY);
         line.map_or_else(|| self.bootstrap.clone(), |(.., servers)| servers)
     }

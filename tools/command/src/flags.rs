@@ -1,5 +1,6 @@
 //! Flags and value parsers that several commands use.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use clap::{Args, ValueEnum};
 /// The default brokers of `minikafka up`. All are listed so that commands work while one is down.
 pub const BOOTSTRAP: &str = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096";
 
-/// The longest duration that a flag accepts, about 277 hours.
-const MAX_DURATION_MS: f64 = 1e9;
+/// The durations that a flag accepts, up to about 277 hours.
+const DURATIONS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(1_000_000);
 
 /// Connection and output flags.
 #[derive(Debug, Clone, Args)]
@@ -51,19 +52,11 @@ pub enum Output {
 /// Parses a duration such as `500ms`, `2s` or `1m`. The default unit is seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let millis_per_unit = match &text[digits.len()..] {
-        "ms" => 1,
-        "" | "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err("the unit must be ms, s, m or h".to_owned()),
-    };
-    let number: f64 =
-        digits.trim_end().parse().map_err(|_| "expected a duration such as 500ms, 2s or 1m".to_owned())?;
-    let millis = number * f64::from(millis_per_unit);
-    if (1.0..=MAX_DURATION_MS).contains(&millis) {
-        Ok(Duration::from_millis(millis as u64))
+    let with_unit = if text.ends_with(char::is_alphabetic) { text.to_owned() } else { format!("{text}s") };
+    let duration = humantime::parse_duration(&with_unit)
+        .map_err(|_| "expected a duration such as 500ms, 2s or 1m".to_owned())?;
+    if DURATIONS.contains(&duration) {
+        Ok(duration)
     } else {
         Err("the duration must be between 1 ms and 277 h".to_owned())
     }

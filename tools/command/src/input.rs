@@ -5,16 +5,21 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::{Buf, Bytes};
-use minikafka_model::properties;
+use minikafka_model::encoding::{self, Comments, Transcoder};
 use tokio::sync::mpsc;
 
 const CHUNK_BYTES: usize = 64 << 10;
 const QUEUED_CHUNKS: usize = 8;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Reads a text file in UTF-8, UTF-16 or Latin-1. Binary and oversized files are errors.
+/// Reads a text file without comments. Binary and oversized files are errors.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    File::open(path).and_then(properties::read_text)
+    read_commented(path, Comments::None)
+}
+
+/// Like [`read_text`], for a file whose comments may be in any encoding.
+pub fn read_commented(path: impl AsRef<Path>, comments: Comments) -> io::Result<String> {
+    encoding::read_text(File::open(&path)?, path.as_ref(), comments)
 }
 
 /// Why a line could not be read.
@@ -154,60 +159,15 @@ impl Lines {
 /// Passes the input to `send` until it ends or `send` returns false.
 fn read_chunks(mut source: impl Read, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
     let mut buffer = vec![0; CHUNK_BYTES];
-    // `None` until the first read has shown the encoding. `Some(None)` if that is not UTF-16.
-    let mut decoder: Option<Option<Utf16>> = None;
+    let mut transcoder = Transcoder::Start(None);
     loop {
-        let bytes = match source.read(&mut buffer) {
-            Ok(0) => return decoder.flatten().map_or(Ok(()), |utf16| utf16.finish()),
-            Ok(count) => &buffer[..count],
+        let count = match source.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(error),
+            result => result?,
         };
-        let chunk = match decoder.get_or_insert_with(|| Utf16::detect(bytes)) {
-            Some(utf16) => utf16.decode(bytes)?.into(),
-            None => Bytes::copy_from_slice(bytes),
-        };
-        if !send(chunk) {
+        if !send(transcoder.push(&buffer[..count])?.into()) || count == 0 {
             return Ok(());
         }
-    }
-}
-
-/// An incremental UTF-16 decoder.
-struct Utf16 {
-    /// Converts two bytes to a code unit, in the byte order of the input.
-    unit: fn([u8; 2]) -> u16,
-    /// The start of a character that the next chunk completes.
-    pending: Vec<u8>,
-}
-
-impl Utf16 {
-    /// Returns a decoder if `start` has a UTF-16 byte order mark and a UTF-16 newline. The mark is not
-    /// enough, because a binary record can start with the same bytes. Only the first read is examined, so the
-    /// first line must end within [`CHUNK_BYTES`].
-    fn detect(start: &[u8]) -> Option<Utf16> {
-        let unit: fn([u8; 2]) -> u16 = match start {
-            [0xff, 0xfe, ..] => u16::from_le_bytes,
-            [0xfe, 0xff, ..] => u16::from_be_bytes,
-            _ => return None,
-        };
-        let has_newline =
-            start.as_chunks().0.iter().any(|pair| matches!(u8::try_from(unit(*pair)), Ok(b'\n' | b'\r')));
-        has_newline.then_some(Utf16 { unit, pending: Vec::new() })
-    }
-
-    fn decode(&mut self, bytes: &[u8]) -> io::Result<String> {
-        self.pending.extend_from_slice(bytes);
-        let mut units: Vec<u16> = self.pending.as_chunks().0.iter().copied().map(self.unit).collect();
-        // A high surrogate needs the unit after it.
-        units.pop_if(|unit| (0xd800..0xdc00).contains(&*unit));
-        self.pending.drain(..2 * units.len());
-        String::from_utf16(&units).map_err(io::Error::other)
-    }
-
-    /// Fails if the input has ended in the middle of a character.
-    fn finish(&self) -> io::Result<()> {
-        if self.pending.is_empty() { Ok(()) } else { Err(io::Error::other("incomplete UTF-16 character")) }
     }
 }
 
@@ -255,7 +215,7 @@ mod tests {
     #[tokio::test]
     async fn utf16_characters_may_span_chunks() {
         let bytes: Vec<u8> = "\u{feff}a\n\u{1f600}\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for split in 6..bytes.len() {
+        for split in 1..bytes.len() {
             let part = |bytes: &[u8]| io::Cursor::new(bytes.to_vec());
             let mut lines = Lines::spawn(Read::chain(part(&bytes[..split]), part(&bytes[split..])), 10);
             for expected in ["a", "\u{1f600}"] {

@@ -5,7 +5,8 @@ use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 use minikafka_client::{Client, ConfigError};
-use minikafka_command::{Brokers, ClientKind, bare_address, read_text};
+use minikafka_command::{Brokers, ClientKind, bare_address, read_commented, read_text};
+use minikafka_model::encoding::Comments;
 use minikafka_model::properties::parse;
 
 use crate::cause;
@@ -73,7 +74,7 @@ pub(crate) fn read_file(path: &str) -> Result<String, Exception> {
 
 /// Reads a `.properties` file.
 pub(crate) fn properties(path: &str) -> Result<Vec<(String, String)>, Exception> {
-    let text = read_text(path).map_err(|error| {
+    let text = read_commented(path, Comments::Properties).map_err(|error| {
         let class = match error.kind() {
             std::io::ErrorKind::IsADirectory => "java.io.IOException",
             std::io::ErrorKind::NotFound => "java.nio.file.NoSuchFileException",

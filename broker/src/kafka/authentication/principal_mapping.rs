@@ -106,6 +106,8 @@ mod tests {
         assert_eq!(user(r"RULE:^CN=(\w+)$/$1/", "CN=jürgen"), None);
         assert_eq!(user(r"RULE:^CN=(\w+).*$/$1/", "CN=adminö").as_deref(), Some("admin"));
         assert_eq!(user(r"RULE:^CN=(\p{L}+)$/$1/", "CN=jürgen").as_deref(), Some("jürgen"));
+        assert_eq!(user("RULE:.*/x/", "CN=bob").as_deref(), Some("xx"));
+        assert_eq!(user("RULE:^.*$/x/", "CN=bob").as_deref(), Some("x"));
         PrincipalMapping::parse(r"RULE:^CN=(?P<n>\w+)$/${n}/").expect_err("not Java's syntax");
     }
 }

@@ -101,7 +101,5 @@ fn read_log() -> Outcome<String> {
     if bytes.trim_ascii().is_empty() {
         errln!("note: standard input is empty");
     }
-    // Windows PowerShell saves UTF-16, in which every second byte of such a log is zero.
-    bytes.retain(|byte| *byte != 0);
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(minikafka_model::encoding::decode(&bytes).into_owned())
 }

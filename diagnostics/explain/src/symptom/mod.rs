@@ -310,11 +310,11 @@ fn compile(pattern: &str) -> Regex {
 }
 
 /// Reduces a line to words in lower case, so that `NOT_ENOUGH_REPLICAS` and `NotEnoughReplicasException` both
-/// have `not enough replicas`. Apostrophes vanish, as do the zero bytes of UTF-16.
+/// have `not enough replicas`. Apostrophes vanish.
 fn words_of(line: &str) -> String {
     let mut words = String::with_capacity(line.len());
     let mut previous = ' ';
-    for character in line.chars().filter(|character| !matches!(character, '\'' | '’' | '\0')) {
+    for character in line.chars().filter(|character| !matches!(character, '\'' | '’')) {
         let is_break =
             !previous.is_ascii_alphanumeric() || (previous.is_lowercase() && character.is_uppercase());
         if character.is_ascii_alphanumeric() {

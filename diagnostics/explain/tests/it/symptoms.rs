@@ -86,13 +86,6 @@ fn the_log_of_a_healthy_consumer_has_no_symptom() {
 }
 
 #[test]
-fn utf16_is_understood() {
-    let text = "\u{feff}Broker: Message size too large\r\n";
-    let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
-    assert_eq!(word_of(&String::from_utf8_lossy(&bytes)), Some("too-large"));
-}
-
-#[test]
 fn a_mebibyte_is_read_to_its_end() {
     let line = "é日本語\0".repeat(80) + " text\n";
     let text = line.repeat((1 << 20) / line.len()) + "Local: Queue full";

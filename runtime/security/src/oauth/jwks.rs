@@ -167,7 +167,7 @@ impl Jwks {
     /// Parses a key set, and skips the keys that are unusable. The error does not quote the content, in case
     /// the URL names a secret by mistake.
     pub(super) fn parse(json: &[u8]) -> Result<Jwks, String> {
-        let json = minikafka_model::properties::decode(json);
+        let json = minikafka_model::encoding::decode(json);
         let document: Document<serde_json::Value> = serde_json::from_str(&json).map_err(|error| {
             let (line, column) = (error.line(), error.column());
             format!(r#"expected a JWKS such as {{"keys": [...]}}, at line {line}, column {column}"#)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::properties;
+use minikafka_model::encoding::decode;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -212,8 +212,7 @@ impl TokenRetriever {
             }
             Source::File(endpoint) => {
                 let text = endpoint.read(None).await?;
-                validate_token(properties::decode(&text).trim())
-                    .map_err(|problem| endpoint.error(problem, false))?
+                validate_token(decode(&text).trim()).map_err(|problem| endpoint.error(problem, false))?
             }
             Source::Unsecured(login) => Secret::new(login.token()),
         };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 
-use minikafka_model::properties;
+use minikafka_model::encoding::{Comments, read_text};
 
 use super::jaas::{Token, tokenize};
 use crate::error::SetupError;
@@ -47,7 +47,8 @@ impl JaasFile {
     /// The file cannot be read, is malformed or lacks the module. The message quotes no value.
     pub fn module(&self, sections: &[&str], class: &str) -> Result<String, SetupError> {
         let invalid = |problem: String| SetupError::invalid(&format!("{PROPERTY}={}", self.path), problem);
-        let text = File::open(&self.path).and_then(properties::read_text);
+        let text =
+            File::open(&self.path).and_then(|file| read_text(file, self.path.as_ref(), Comments::Slashes));
         let text = text.map_err(|error| invalid(format!("cannot be read: {error}")))?;
         let tokens = tokenize(&text, true)
             .ok_or_else(|| invalid("a quotation or comment is not closed".to_owned()))?;

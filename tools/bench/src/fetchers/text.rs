@@ -54,15 +54,8 @@ pub(super) fn roughly(time: Duration) -> String {
 
 /// Breaks a sentence into lines, and indents those after the first.
 fn wrap(sentence: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for word in sentence.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.len() + 1 + word.len() <= WIDTH => *line += &format!(" {word}"),
-            Some(_) => lines.push(format!("    {word}")),
-            None => lines.push(word.to_owned()),
-        }
-    }
-    lines.join("\n")
+    let options = textwrap::Options::new(WIDTH).subsequent_indent("    ").break_words(false);
+    textwrap::fill(sentence, options.word_splitter(textwrap::WordSplitter::NoHyphenation))
 }
 
 /// Formats a table of median rates, with a row for each setting and a column for each curve.
