@@ -12,6 +12,7 @@ use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, IncarnationId, MetadataOffset, PartitionIndex,
     ProducerId, Term, TopicId, TopicPartition, Uuid,
 };
+use minikafka_node::ClusterIdentity;
 use minikafka_proto::cluster::cluster_server::{Cluster, ClusterServer};
 use minikafka_proto::cluster::metadata_chunk::Body;
 use minikafka_proto::cluster::{
@@ -21,6 +22,10 @@ use minikafka_proto::cluster::{
     DeletedTopics, FollowMetadataRequest, HeartbeatRequest, HeartbeatResponse, MetadataChunk, MetadataEntry,
     Progress, RegisterBrokerRequest, RegisterBrokerResponse, Status, admin_request, admin_response,
 };
+use minikafka_proto::witness::witness_server::{Witness, WitnessServer};
+use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
+use minikafka_report::Node;
+use minikafka_rpc::witness::identity_response;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -64,6 +69,7 @@ impl Controller {
         tokio::spawn(
             tonic::transport::Server::builder()
                 .add_service(service)
+                .add_service(WitnessServer::new(controller.clone()))
                 .serve_with_incoming(TcpListenerStream::new(listener)),
         );
         controller
@@ -366,5 +372,22 @@ impl Cluster for Controller {
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+}
+
+/// Says who it is, which a broker asks on every connection.
+#[tonic::async_trait]
+impl Witness for Controller {
+    async fn facts(&self, _: Request<FactsRequest>) -> Result<Response<FactsResponse>, tonic::Status> {
+        let node = Node::Controller("101".to_owned());
+        Ok(Response::new(identity_response(
+            &ClusterId(CLUSTER.to_owned()),
+            node,
+            &ClusterIdentity::default(),
+        )))
+    }
+
+    async fn steps(&self, _: Request<StepsRequest>) -> Result<Response<StepsResponse>, tonic::Status> {
+        Ok(Response::new(StepsResponse::default()))
     }
 }

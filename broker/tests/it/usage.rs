@@ -10,7 +10,7 @@ fn arguments_are_handled_in_any_environment() {
         (&["--version"][..], Some(0), concat!("minikafka-broker ", env!("CARGO_PKG_VERSION"), " (commit ")),
         (&["--help"], Some(0), "usage: minikafka-broker "),
         (&["nope.properties"], Some(2), "unknown argument"),
-        (&["--config", "nope.properties"], Some(1), "nope.properties cannot be read"),
+        (&["--config", "nope.properties"], Some(2), "nope.properties cannot be read"),
     ] {
         let output = Command::new(env!("CARGO_BIN_EXE_minikafka-broker"))
             .args(arguments)

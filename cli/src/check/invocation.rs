@@ -94,7 +94,7 @@ mod tests {
     fn the_repeat_keeps_text_as_text_and_has_no_secret() {
         for (given, flags, application) in [
             ("mk|check|--only|outage|--seed=4|-f|c.toml", "mk check -f c.toml", ""),
-            ("mk|--results=cat $D|--|a||--seed|it's", "mk --results='cat $D'", r"-- a '' --seed 'it'\''s'"),
+            ("mk|--results=cat $D|--|a||--seed|it's", "mk --results='cat $D'", r#"-- a '' --seed "it's""#),
             (
                 "mk|--env|A={dir}|--env=PGPASSWORD=x",
                 r#"mk --env 'A={dir}' --env PGPASSWORD="${PGPASSWORD?}""#,

@@ -237,7 +237,7 @@ mod tests {
             ("explore = '5m'", "--schedule zombie", "-f D/c.toml --schedule zombie"),
             ("inptu = 'a'", "", "D/c.toml: unknown key \"inptu\"; use input,"),
             ("\ninput = a", "", "D/c.toml: line 2:"),
-            ("drain = '3 days'", "", "D/c.toml: drain: the unit must be"),
+            ("drain = '3 laps'", "", "D/c.toml: drain: expected a duration"),
             ("only = ['quake']", "", "D/c.toml: only: \"quake\" is none of write-rejected,"),
             ("input = ['a', 'b']", "", "D/c.toml: input: expected a string"),
             ("command = 'app -v'", "", "D/c.toml: command: expected a list"),

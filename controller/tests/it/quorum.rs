@@ -3,9 +3,9 @@
 use minikafka_controller::{Controller, StartError};
 use minikafka_metadata::{Image, Position, decode_records, decode_snapshot};
 use minikafka_model::{BrokerId, ClusterId, ErrorCode, MetadataOffset, Term};
-use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::metadata_chunk::Body;
+use minikafka_proto::{PROTOCOL_LEVEL, cluster as wire, raft};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
@@ -242,6 +242,41 @@ async fn the_quorum_is_described_and_foreign_callers_are_rejected() {
     let status = refused.status.expect("a status");
     assert_eq!(status.error_code, i32::from(ErrorCode::InconsistentClusterId.code()));
     assert!(status.message.contains("another") && status.message.contains(CLUSTER), "{status:?}");
+    quorum.stop_all().await;
+}
+
+#[tokio::test]
+async fn a_node_from_before_the_previous_release_is_refused_with_advice() {
+    let mut quorum = Quorum::new(1, &[]);
+    quorum.start_all();
+    let active = quorum.active().await;
+    let epoch = bring_up(&quorum, 7).await;
+    let has_advice =
+        |text: &str| text.contains("only up to 2") && text.contains("Roll the cluster to 0.7.0 first");
+
+    // A broker that is registered already is refused too.
+    let mut old = heartbeat(7, epoch, 0);
+    old.caller.as_mut().expect("a caller").max_feature_level = 2;
+    let refused = quorum.client(active).await.heartbeat(old).await.expect("answers").into_inner();
+    let status = refused.status.expect("a status");
+    assert!(has_advice(&status.message), "{status:?}");
+
+    let hello = raft::Hello {
+        cluster_id: CLUSTER.to_owned(),
+        node_id: active + 1,
+        to: active,
+        protocol_level: PROTOCOL_LEVEL,
+        max_feature_level: 2,
+        ..raft::Hello::default()
+    };
+    let hello =
+        raft::Envelope { body: Some(raft::envelope::Body::Hello(hello)), ..raft::Envelope::default() };
+    let address = format!("http://127.0.0.1:{}", quorum.ports[&active]);
+    let mut peer = raft::raft_client::RaftClient::connect(address).await.expect("connects");
+    let refused = peer.exchange(tokio_stream::once(hello)).await.expect_err("too old");
+    assert!(has_advice(refused.message()), "{refused}");
+
+    bring_up(&quorum, 8).await;
     quorum.stop_all().await;
 }
 

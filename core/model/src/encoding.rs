@@ -99,7 +99,7 @@ fn first_damaged_line(text: &str, comments: Comments) -> Option<usize> {
             (None, '"' | '\'') => end = Some(&rest[..1]),
             (None, _) if marker.is_some_and(|marker| rest.starts_with(marker)) => end = Some("\n"),
             (None, _) if comments == Comments::Slashes && rest.starts_with("/*") => {
-                (end, length) = (Some("*/"), 2)
+                (end, length) = (Some("*/"), 2);
             }
             _ => {}
         }

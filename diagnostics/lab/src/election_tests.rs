@@ -166,7 +166,10 @@ impl World {
     /// The leader that the lab predicts for a kill of this broker.
     fn predicted_by_the_lab(&self, killed: BrokerId) -> Option<Option<i32>> {
         let unfenced = Vec::from_iter(BROKERS.into_iter().filter(|id| !self.fenced.contains(&BrokerId(*id))));
-        let metadata = Metadata { unfenced, partitions: vec![self.partition()], ..Metadata::default() };
+        let topics = || ["t".to_owned()].into();
+        let overrides = minikafka_watch::TopicOverrides { min_isr: topics(), unclean: topics() };
+        let metadata =
+            Metadata { unfenced, partitions: vec![self.partition()], overrides, ..Metadata::default() };
         let mut observed = Observed { metadata, ..Observed::default() };
 
         let raft = Raft { active: true, ..Raft::default() };

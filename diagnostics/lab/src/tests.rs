@@ -45,6 +45,7 @@ fn cluster_with(voters: [i32; 3], change: impl Fn(i32, &mut Roles)) -> Observed 
             registered: true,
             heartbeat_ms: 2000,
             lag_ms: 30_000,
+            default_min_isr: 2,
             condition: broker_condition(id, |_| {}),
             metadata: Some(Metadata { offset: Some(8), ..Metadata::default() }),
             ..BrokerReport::default()

@@ -89,7 +89,7 @@ def test_a_local_node_is_queried_over_http_if_its_broker_declines():
     with server(kafka) as own, server(kafka) as other, server(http) as node:
         prints("explain t", own, "From HTTP.", KAFKA_MINIKAFKA_HTTP_LISTEN=node)
         assert "no broker responded" in run("explain t", other, KAFKA_MINIKAFKA_HTTP_LISTEN=node).stderr
-        assert "an older minikafka" in run("clients", other).stderr
+        assert "or another implementation" in run("clients", other).stderr
 
 
 @pytest.fixture(scope="module")

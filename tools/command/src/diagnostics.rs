@@ -152,8 +152,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
     }
     if response.json.0.is_empty() {
         return Err(Failure::error(format!(
-            "the broker at {address} does not support {route}: it is Apache Kafka, another implementation \
-             or an older minikafka"
+            "the broker at {address} does not support {route}: it is Apache Kafka or another implementation"
         ))
         .hint("`minikafka explain` and `minikafka topic describe` work with any Kafka cluster")
         .declined(Declined::Unsupported));

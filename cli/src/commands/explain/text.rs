@@ -454,18 +454,19 @@ mod tests {
 
     use super::*;
 
-    fn to_text(response: &Value) -> String {
+    fn to_text(response: &Value, is_verbose: bool) -> String {
         // The fields of the findings that a test leaves out are empty.
         let mut complete = json!(Findings::default());
         complete.as_object_mut().expect("an object").extend(response.as_object().expect("an object").clone());
         let mut findings = Findings::deserialize(&complete).expect("findings");
         findings.arrange(&minikafka_explain::Subject::Cluster);
-        Answer::deserialize(response).expect("an answer").to_text(&findings, None, false)
+        Answer::deserialize(response).expect("an answer").to_text(&findings, None, is_verbose)
     }
 
     #[test]
     fn a_name_cannot_add_a_line() {
-        assert_eq!(to_text(&json!({"text": "Transaction a\nb is open."})), r"Transaction a\nb is open.");
+        let text = to_text(&json!({"text": "Transaction a\nb is open."}), false);
+        assert_eq!(text.lines().next(), Some(r"Transaction a\nb is open."));
     }
 
     #[test]
@@ -474,7 +475,7 @@ mod tests {
             "text": "It may fail.", "code": 7, "error": "REQUEST_TIMED_OUT", "clients": [["Java", "Expiring"]]
         });
         assert_eq!(
-            to_text(&response),
+            to_text(&response, true),
             "It may fail.\nOn a timeout, the response is error 7, REQUEST_TIMED_OUT.\n\n\
              Your client will print on a timeout\n  Java: Expiring"
         );
@@ -496,7 +497,7 @@ mod tests {
                 "inherent": false}]
         });
         assert_eq!(
-            to_text(&response),
+            to_text(&response, false),
             "Bad. Seen.\nEffect.\nFix: Do.\n  run\n\n\
              Not checked, or only in part\n  group membership, consumption: it loads\n\n\
              --verbose has the details, and the other findings with their fixes."

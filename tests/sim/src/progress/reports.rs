@@ -4,6 +4,7 @@ use minikafka_metadata::Image;
 use minikafka_model::{ControllerId, TopicPartition};
 use minikafka_report::{
     BrokerLiveness, ControllerDiagnostics, NodeDiagnostics, NodeReport, PartitionDiagnostics,
+    QuorumDiagnostics,
 };
 
 use crate::cluster::Cluster;
@@ -69,6 +70,14 @@ fn controller(cluster: &Cluster, id: ControllerId, at: TopicPartition) -> Option
             session_left_ms: left.map(|left| left.as_millis() as u64),
         }
     });
+    // A follower knows only of itself whether it keeps up.
+    let in_sync = cluster.controller_ids.iter().copied().filter(|voter| {
+        if engine.is_active() {
+            cluster.controller(*voter).is_some_and(|it| it.engine.image().offset() >= engine.image().offset())
+        } else {
+            *voter == id && engine.status().leader.is_some()
+        }
+    });
     Some(ControllerDiagnostics {
         id,
         active: engine.is_active(),
@@ -78,7 +87,11 @@ fn controller(cluster: &Cluster, id: ControllerId, at: TopicPartition) -> Option
         partition: partition(engine.image(), at),
         brokers: brokers.collect(),
         shortage: engine.shortage(),
-        quorum: minikafka_report::QuorumDiagnostics::default(),
+        quorum: QuorumDiagnostics {
+            voters: cluster.controller_ids.clone(),
+            in_sync: in_sync.collect(),
+            ..QuorumDiagnostics::default()
+        },
         refused_nodes: Vec::new(),
         waiting_duplicates: Vec::new(),
         stop_leases: Vec::new(),

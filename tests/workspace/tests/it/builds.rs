@@ -104,3 +104,11 @@ fn exactly_the_targets_with_tests_are_tested() {
         }
     }
 }
+
+#[test]
+fn the_client_without_security_needs_at_most_80_packages() {
+    let light =
+        units("--edges normal,build -p minikafka-client --no-default-features -F gzip,snappy,lz4,zstd");
+    let packages = BTreeSet::from_iter(light.iter().map(|unit| &unit.package));
+    assert!((20..=80).contains(&packages.len()), "{} packages: {packages:#?}", packages.len());
+}

@@ -204,7 +204,7 @@ mod tests {
     async fn an_application_gets_one_signal_behind_a_launcher_that_forwards_it() {
         let application = r#"trap 'echo signal >> "$0"; n=8' TERM; echo; n=1000
             while [ $((n -= 1)) -gt 0 ]; do sleep 0.05; done"#;
-        let launcher = r#"trap 'sleep 0.2; kill $child' TERM; sh -c "$0" "$1" & child=$!; wait; wait"#;
+        let launcher = r#"trap 'sleep 0.2; kill $!' TERM; sh -c "$0" "$1" & wait; wait"#;
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("signals");
         let mut command = Command::new("sh");

@@ -128,7 +128,7 @@ impl World {
                 self.responses.remove(&line.broker(1));
             }
             "reconnect" => {
-                self.perform(line.broker(1), vec![minikafka_replication::Effect::FetchStateChanged])
+                self.perform(line.broker(1), vec![minikafka_replication::Effect::FetchStateChanged]);
             }
             "hold-epochs" => self.hold_epochs = true,
             "epochs" => {
