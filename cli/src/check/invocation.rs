@@ -100,7 +100,7 @@ mod tests {
                 r#"mk --env 'A={dir}' --env PGPASSWORD="${PGPASSWORD?}""#,
                 "",
             ),
-            ("mk|--results|psql pg://me:x@db", r#"mk --results 'psql pg://me:'"${PASSWORD?}"'@db'"#, ""),
+            ("mk|--results|psql pg://me:x@db", r#"mk --results 'psql pg://me:'"${PASSWORD?}"@db"#, ""),
             (
                 "mk|-HX-Api-Key=x|--env=PARTITION_KEY=id",
                 r#"mk -H X-Api-Key="${X_Api_Key?}" --env 'PARTITION_KEY=id'"#,

@@ -298,6 +298,7 @@ fn a_follower_leaves_if_its_link_carries_clearly_less_than_the_producer_writes()
 fn no_isr_is_predicted_where_a_slow_follower_can_reach_the_high_watermark() {
     let mut observed = cluster(SEPARATE);
     assert!(matches!(conditions(&observed, limit(1, 100))[..], [Condition::SlowWrite { .. }]));
+    observed.metadata.overrides.min_isr.insert("lab".to_owned());
     observed.metadata.partitions[0].min_isr = 3;
     assert!(matches!(conditions(&observed, limit(3, 100))[..], [Condition::SlowWrite { .. }]));
 }

@@ -5,13 +5,13 @@ pub struct FactsRequest {
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub protocol_level: u32,
-    /// JSON of minikafka-explain's Question
+    /// JSON of minikafka-report's NodeRequest
     #[prost(string, tag = "3")]
     pub question: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FactsResponse {
-    /// JSON of minikafka-explain's Facts
+    /// JSON of the request's result
     #[prost(string, tag = "1")]
     pub facts: ::prost::alloc::string::String,
 }
@@ -42,7 +42,7 @@ pub struct TracedPartition {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StepsResponse {
-    /// JSON: a list of minikafka-explain's Step
+    /// JSON: a list of minikafka-report's Step
     #[prost(string, tag = "1")]
     pub steps: ::prost::alloc::string::String,
 }
@@ -138,7 +138,7 @@ pub mod witness_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Returns the node's state relevant to a write.
+        /// Identifies the node, returns its state, or executes a command such as a release of waiting partitions.
         pub async fn facts(
             &mut self,
             request: impl tonic::IntoRequest<super::FactsRequest>,
@@ -198,7 +198,7 @@ pub mod witness_server {
     /// Generated trait containing gRPC methods that should be implemented for use with WitnessServer.
     #[async_trait]
     pub trait Witness: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the node's state relevant to a write.
+        /// Identifies the node, returns its state, or executes a command such as a release of waiting partitions.
         async fn facts(
             &self,
             request: tonic::Request<super::FactsRequest>,

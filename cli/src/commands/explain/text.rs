@@ -475,7 +475,7 @@ mod tests {
             "text": "It may fail.", "code": 7, "error": "REQUEST_TIMED_OUT", "clients": [["Java", "Expiring"]]
         });
         assert_eq!(
-            to_text(&response, true),
+            to_text(&response, true).trim_end(),
             "It may fail.\nOn a timeout, the response is error 7, REQUEST_TIMED_OUT.\n\n\
              Your client will print on a timeout\n  Java: Expiring"
         );
