@@ -341,7 +341,12 @@ def test_both_languages_cover_every_message_and_server_code(page):
         assert set(re.findall(r"{(\w+)}", en[key])) == set(re.findall(r"{(\w+)}", zh[key])), key
     assert zh["page.replication"] != zh["copy"]
 
-    rules = (ROOT / "diagnostics/explain/src/client_activity.rs").read_text().split("fn warnings")[1].split("\n}")[0]
+    rules = (
+        (ROOT / "diagnostics/explain/src/client_activity.rs")
+        .read_text()
+        .split("fn warnings")[1]
+        .split("\n}")[0]
+    )
     warnings = re.findall(r'"([a-z0-9_]+)",', rules)
     assert len(warnings) >= 9
     assert {f"{group}.{code}" for code in warnings for group in ("warning", "advice")} <= zh.keys()

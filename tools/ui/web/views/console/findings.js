@@ -76,8 +76,7 @@ const gaps = (diagnosis) => diagnosis.not_checked.filter((it) => it.evidence !==
 const isComplete = (diagnosis) => diagnosis.cause !== "not_checked" && !gaps(diagnosis).length;
 
 /** @param {Diagnosis | null} diagnosis Whether all was checked, and no problem found. Nothing else may be green. */
-export const isClean = (diagnosis) =>
-  !!diagnosis && isComplete(diagnosis) && !problems(diagnosis).length;
+export const isClean = (diagnosis) => !!diagnosis && isComplete(diagnosis) && !problems(diagnosis).length;
 
 /** @param {Iterable<string>} steps */
 const stepNames = (steps) => [...steps].map((it) => term("record_step", it)).join(t("findings.comma"));
