@@ -45,6 +45,16 @@ const ALIASES: &[(&str, &str, Conversion)] = &[
     ("topic.metadata.refresh.interval.ms", "metadata.max.age.ms", Conversion::Between(1, 3_600_000)),
 ];
 
+/// Values that are valid in librdkafka and have no counterpart here, each with its alias and what happens instead.
+const UNSUPPORTED_VALUES: &[(&str, &[&str], &str)] = &[
+    ("compression.codec", &["inherit"], "there are no settings for each topic, so compression.type applies"),
+    (
+        "topic.metadata.refresh.interval.ms",
+        &["-1", "0"],
+        "the metadata is refreshed after metadata.max.age.ms",
+    ),
+];
+
 // Reasons that several rows of `UNSUPPORTED` share.
 const LOGGING: &str = "the client logs through the tracing crate";
 const OFFSETS: &str = "offsets are always committed to the group's coordinator";
@@ -162,6 +172,12 @@ impl Settings {
     pub(super) fn apply_librdkafka(&mut self) -> Result<(), ConfigError> {
         for &(alias, name, conversion) in ALIASES {
             let Some(text) = self.librdkafka.remove(alias) else { continue };
+            let mut unsupported = UNSUPPORTED_VALUES.iter().filter(|(key, ..)| *key == alias);
+            if let Some((.., reason)) = unsupported.find(|(_, values, _)| values.contains(&text.expose())) {
+                self.warnings.add(format!("{alias} is ignored: {reason}"));
+                continue;
+            }
+
             let mut changed = self.clone();
             let converted = conversion.apply(text.expose());
             // The error omits the value, which may have come from a secret.
@@ -267,6 +283,8 @@ mod tests {
             ("request.required.acks=1", "enable.idempotence=true", "conflicts with acks=1"),
             ("message.send.max.retries=0", "transactional.id=a", "transactional.id needs"),
             ("max.in.flight=1000000", "", "need enable.idempotence=false"),
+            ("topic.metadata.refresh.interval.ms=-1", "", "refreshed after metadata.max.age.ms"),
+            ("compression.codec=inherit", "", "compression.type applies"),
             ("message.timeout.ms=5", "", "longer than linger.ms"),
             ("queue.buffering.max.ms=900", "delivery.timeout.ms=800", "longer than linger.ms"),
             ("metadata.broker.list=SSL://127.0.0.1:2", "", "bootstrap.servers has another value"),
@@ -287,7 +305,7 @@ mod tests {
         for (key, value, problem) in [
             ("request.required.acks", "2", "expected one of all, 1, 0"),
             ("queue.buffering.max.ms", "NaN", "expected a number"),
-            ("topic.metadata.refresh.interval.ms", "-1", "expected an integer"),
+            ("topic.metadata.refresh.interval.ms", "-2", "expected an integer"),
             ("partitioner", "crc", "consistent_random"),
             ("enable.auto.offset.store", "no", "expected true or false"),
             ("metadata.max.idle.ms", "1", "expected 5000 ms or more"),

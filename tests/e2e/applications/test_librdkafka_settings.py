@@ -79,14 +79,18 @@ def test_every_producer_and_consumer_setting_of_librdkafka_is_known(bootstrap: s
 
 
 def test_a_program_without_a_subscriber_gets_warnings_and_works(bootstrap: str) -> None:
-    variables = {"HELLO_ENABLE_GAPLESS_GUARANTEE": "true", "HELLO_PARTITIONER": "crc", "HELLO_PORT": "1"}
+    variables = {
+        "HELLO_ENABLE_GAPLESS_GUARANTEE": "true",
+        "HELLO_COMPRESSION_CODEC": "inherit",
+        "HELLO_PORT": "1",
+    }
     words = [str(ROOT / "target" / "debug" / "examples" / "hello"), bootstrap]
     done = subprocess.run(
         words, env=os.environ | variables, capture_output=True, text=True, timeout=60, check=True
     )
     assert [line.split(": ")[2] for line in done.stderr.splitlines()] == [
         "enable.gapless.guarantee has no effect here",
-        "partitioner is ignored",
+        "compression.codec is ignored",
     ]
 
 

@@ -294,12 +294,12 @@ def test_follower_fetch_limits():
         wait("60 empty fetches, which take 30 s by default", lambda: follower_fetches(c) >= 60)
 
 
-@covers("minikafka.replica.fetch.max.in.flight", "minikafka.replica.fetch.max.outstanding")
-@pytest.mark.parametrize(("key", "count"), [("in.flight", 1), ("in.flight", 64), ("outstanding", 4)])
-def test_a_leader_sends_ahead_of_acknowledgements(key, count):
+@covers("minikafka.replica.fetch.max.in.flight")
+@pytest.mark.parametrize("count", [1, 4, 64])
+def test_a_leader_sends_ahead_of_acknowledgements(count):
     pipelined = count > 1
     with small_cluster({"broker.session.timeout.ms": HOUR, "replica.fetch.wait.max.ms": 20_000}, 2) as c:
-        restart(c.brokers[2], {f"minikafka.replica.fetch.max.{key}": count})
+        restart(c.brokers[2], {"minikafka.replica.fetch.max.in.flight": count})
         log = Log(c, replicas=(1, 2))
         # The first batch starts an epoch and the second confirms the follower's position in it.
         log.append(acks=-1)

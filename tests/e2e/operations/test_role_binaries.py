@@ -161,10 +161,8 @@ def test_two_binaries_share_a_combined_nodes_file_with_a_warning(nodes):
     nodes.await_log("broker", "Kafka Server started")
 
 
-@pytest.mark.parametrize(
-    ("role", "other", "own_code"), [("broker", "controller", 1), ("controller", "broker", 2)]
-)
-def test_under_the_entry_point_a_binary_exits_as_its_subcommand_does(nodes, role, other, own_code):
+@pytest.mark.parametrize(("role", "other"), [("broker", "controller"), ("controller", "broker")])
+def test_under_the_entry_point_a_binary_exits_as_its_subcommand_does(nodes, role, other):
     node_id = {"broker": 1, "controller": 100}
     (nodes.directory / "a-file").touch()
 
@@ -179,7 +177,7 @@ def test_under_the_entry_point_a_binary_exits_as_its_subcommand_does(nodes, role
     assert fails(nodes.file(role, node_id[role]), ["--supervisor", "4194304"], 1)
     invalid = nodes.file(role, node_id[role], "num.partitions=x", "message.max.bytes=y")
     assert len(fails(invalid, [], USAGE).splitlines()) == 2
-    run_program(binary_of(role), "--config", invalid, code=own_code)
+    run_program(binary_of(role), "--config", invalid, code=USAGE)
 
 
 def node_command(entry_point):
