@@ -13,7 +13,7 @@ use minikafka_cluster::{Http, StopSignals};
 use minikafka_command::{ClientKind, Failure, Outcome, bare_address, errln, print_line, read_commented};
 use minikafka_lab::view::Role;
 use minikafka_lab_engine::{Agent, Launcher};
-use minikafka_model::encoding::{Comments, decode_file};
+use minikafka_model::encoding::{Comments, decode};
 use minikafka_model::properties;
 use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_security::config_provider::ConfigProviders;
@@ -186,9 +186,8 @@ fn read_recording(path: &Path) -> Outcome<String> {
     if fs::metadata(path).is_ok_and(|it| it.len() > MAX_RECORDING_BYTES) {
         return Err(unreadable(format!("it is larger than {} MiB", MAX_RECORDING_BYTES >> 20)));
     }
-    let text = fs::read(path)
-        .and_then(|bytes| decode_file(&bytes, path, Comments::None))
-        .map_err(|error| unreadable(error.to_string()))?;
+    // A crash may have cut the last line anywhere. The page reports the lines that it cannot read.
+    let text = decode(&fs::read(path).map_err(|error| unreadable(error.to_string()))?).into_owned();
     if !text.trim_start().starts_with('{') {
         return Err(unreadable("it is not a recording; name a .jsonl file".to_owned()));
     }

@@ -49,19 +49,21 @@ pub fn read_text(source: impl Read, path: &Path, comments: Comments) -> io::Resu
 pub fn decode_file(bytes: &[u8], path: &Path, comments: Comments) -> io::Result<String> {
     let (text, encoding, has_errors) = UTF_8.decode(bytes);
     let convert = |from: &str| {
-        let file = path.to_string_lossy();
-        format!("iconv -f {from} -t utf-8 {} > {}", shell_word(&file), shell_word(&format!("{file}.utf8")))
+        // The copy keeps the extension, which gives a schema its type.
+        let copy = path.with_file_name(format!("utf8-{}", path.file_name().unwrap_or_default().display()));
+        let [file, copy] = [path, &copy].map(Path::to_string_lossy);
+        format!("iconv -f {from} -t utf-8 {} > {}", shell_word(&file), shell_word(&copy))
     };
 
     if text.contains('\0') {
-        let advice =
-            format!("if it is UTF-16 without a byte order mark, convert it: {}", convert("utf-16le"));
+        let command = convert(if text.starts_with('\0') { "utf-16be" } else { "utf-16le" });
+        let advice = format!("if it is UTF-16 without a byte order mark, convert it: {command}");
         return Err(invalid(format!("the file contains binary data; {advice}")));
     }
     match has_errors.then(|| first_damaged_line(&text, comments)).flatten() {
         None => Ok(text.into_owned()),
         Some(line) if encoding == UTF_8 => Err(invalid(format!(
-            "line {line} is not UTF-8; if the file is Latin-1, convert it: {}",
+            "line {line} is not UTF-8; retype it or, if the whole file is Latin-1, convert it: {}",
             convert("latin1")
         ))),
         Some(line) => Err(invalid(format!("line {line} is not {}; save the file as UTF-8", encoding.name()))),
@@ -159,7 +161,7 @@ mod tests {
     use super::*;
 
     fn read(bytes: &[u8], comments: Comments) -> Result<String, String> {
-        read_text(bytes, Path::new("my file"), comments).map_err(|error| error.to_string())
+        read_text(bytes, Path::new("in/a b.avsc"), comments).map_err(|error| error.to_string())
     }
 
     fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -177,8 +179,12 @@ mod tests {
         ] {
             assert_eq!(read(&bytes, Comments::None).as_deref(), Ok("a=é\r\n"));
         }
-        let error = read(&utf16("a=b", u16::to_le_bytes), Comments::None).expect_err("no mark");
-        assert!(error.ends_with("iconv -f utf-16le -t utf-8 'my file' > 'my file.utf8'"), "{error}");
+        for (bytes, order) in [(utf16("a=b", u16::to_le_bytes), "le"), (utf16("a=b", u16::to_be_bytes), "be")]
+        {
+            let error = read(&bytes, Comments::None).expect_err("no mark");
+            let command = format!("iconv -f utf-16{order} -t utf-8 'in/a b.avsc' > 'in/utf8-a b.avsc'");
+            assert!(error.ends_with(&command), "{error}");
+        }
     }
 
     #[test]
@@ -197,8 +203,8 @@ mod tests {
         ] {
             let error = |line| {
                 format!(
-                    "line {line} is not UTF-8; if the file is Latin-1, convert it: iconv -f latin1 -t utf-8 'my file' \
-                     > 'my file.utf8'"
+                    "line {line} is not UTF-8; retype it or, if the whole file is Latin-1, convert it: \
+                     iconv -f latin1 -t utf-8 'in/a b.avsc' > 'in/utf8-a b.avsc'"
                 )
             };
             assert_eq!(read(bytes, comments).err(), line.map(error), "{}", decode(bytes));

@@ -122,9 +122,8 @@ def test_a_value_in_latin1_is_an_error_whose_command_converts_the_file(node, tmp
     assert "line 2 is not UTF-8" in error
 
     subprocess.run(error.split("convert it: ")[1].splitlines()[0], shell=True, check=True)
-    assert (
-        "orders" in minikafka("topic list", "--command-config", f"{file}.utf8", bootstrap=node.kafka).stdout
-    )
+    converted = tmp_path / "utf8-my client.properties"
+    assert "orders" in minikafka("topic list", "--command-config", converted, bootstrap=node.kafka).stdout
 
 
 def test_consume_starts_where_the_client_file_says(node, topic, tmp_path):

@@ -101,5 +101,11 @@ fn read_log() -> Outcome<String> {
     if bytes.trim_ascii().is_empty() {
         errln!("note: standard input is empty");
     }
-    Ok(minikafka_model::encoding::decode(&bytes).into_owned())
+    let log = minikafka_model::encoding::decode(&bytes).into_owned();
+    if log.contains('\0') {
+        errln!(
+            "note: standard input contains binary data; pipe UTF-16 without a byte order mark through `iconv -f utf-16le -t utf-8`"
+        );
+    }
+    Ok(log)
 }

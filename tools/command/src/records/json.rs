@@ -30,6 +30,10 @@ pub(super) type Decoding = Result<Option<Decoded>, minikafka_codec::Error>;
 pub(super) enum InvalidRecord {
     #[error(r#"expected an object such as {{"key": "k", "value": "v"}}: {0}"#)]
     Syntax(#[from] serde_json::Error),
+    #[error(
+        "it is not UTF-8; pipe Latin-1 through `iconv -f latin1 -t utf-8`, or give bytes as value_base64"
+    )]
+    NotText(#[from] std::str::Utf8Error),
     #[error("unknown field {0:?}; use key, key_base64, value, value_base64, headers, partition or timestamp")]
     UnknownField(String),
     #[error("{0} must be {1}")]
@@ -298,7 +302,7 @@ pub(super) fn parse(
     line: &[u8],
     (key, value): &(Encoder, Encoder),
 ) -> Result<Line, InvalidRecord> {
-    let mut object: Object = serde_json::from_slice(line)?;
+    let mut object: Object = serde_json::from_str(str::from_utf8(line)?)?;
     let key = object.take_part("key", key)?;
     let value = object.take_part("value", value)?;
 
