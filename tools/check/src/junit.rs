@@ -44,6 +44,22 @@ impl Report {
         let mut suite = TestSuite::new(SUITE);
         suite.add_test_cases(cases).set_time(Duration::from_millis(self.duration_ms));
         let mut report = quick_junit::Report::new(SUITE);
-        report.add_test_suite(suite).to_string().expect("writing to a string cannot fail")
+        let xml = report.add_test_suite(suite).to_string().expect("writing to a string cannot fail");
+        // XML forbids these two like control characters, but the library removes only those.
+        xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn characters_that_xml_forbids_are_not_written() {
+        let reason = Some("it printed \0\u{1b}\u{fffe}\u{ffff}".to_owned());
+        let scenario = ScenarioReport { name: "baseline", reason, ..ScenarioReport::default() };
+        let xml = Report { scenarios: vec![scenario], ..Report::default() }.junit();
+        assert!(xml.contains("it printed"), "{xml}");
+        assert!(!xml.contains(['\0', '\u{1b}', '\u{fffe}', '\u{ffff}']), "{xml}");
     }
 }
