@@ -22,6 +22,9 @@ pub enum PatternError {
     /// Matching was abandoned.
     #[error("matching needs more than {MAX_BACKTRACKS} steps; simplify the expression")]
     TooSlow,
+    /// Java throws an exception for this replacement.
+    #[error("a `$` in the replacement names no group; write `$1`, `${{name}}`, or `\\$` for the sign")]
+    Replacement,
 }
 
 /// A compiled expression.
@@ -62,11 +65,11 @@ impl JavaPattern {
         self.anchored.is_match(text).or(Err(PatternError::TooSlow))
     }
 
-    /// Replaces every match, as `String.replaceAll` does. A reference to a missing group stays as it is
-    /// written. As in Java, `.*` also matches the empty text at the end.
+    /// Replaces every match, as `String.replaceAll` does. As in Kafka's rules, a number beyond the last
+    /// group stays as it is written. As in Java, `.*` also matches the empty text at the end.
     ///
     /// # Errors
-    /// A match takes too long.
+    /// A match takes too long, or the replacement is invalid.
     pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, PatternError> {
         let mut replaced = String::new();
         let mut end = 0;
@@ -78,7 +81,7 @@ impl JavaPattern {
         {
             let found = groups.get(0).expect("group 0 is the match").range();
             replaced.push_str(&text[end..found.start]);
-            self.expand(replacement, &groups, &mut replaced);
+            self.expand(replacement, &groups, &mut replaced)?;
             end = found.end;
             next = if found.is_empty() {
                 text[end..].chars().next().map(|c| end + c.len_utf8())
@@ -90,7 +93,12 @@ impl JavaPattern {
     }
 
     /// Appends `replacement` to `output`, with its escapes and group references resolved.
-    fn expand(&self, replacement: &str, groups: &Captures<'_, str>, output: &mut String) {
+    fn expand(
+        &self,
+        replacement: &str,
+        groups: &Captures<'_, str>,
+        output: &mut String,
+    ) -> Result<(), PatternError> {
         let mut chars = replacement.chars();
         while let Some(c) = chars.next() {
             match (c, self.reference(chars.as_str(), groups.len())) {
@@ -99,9 +107,15 @@ impl JavaPattern {
                     output.extend(groups.get(group).map(|it| it.as_str()));
                     chars = rest.chars();
                 }
+                ('$', None)
+                    if groups.len() == 1 || !chars.as_str().starts_with(|it: char| it.is_ascii_digit()) =>
+                {
+                    return Err(PatternError::Replacement);
+                }
                 _ => output.push(c),
             }
         }
+        Ok(())
     }
 
     /// Parses the group reference after a `$`, and returns the group's number and the remaining text.
@@ -110,7 +124,7 @@ impl JavaPattern {
     /// is group 2 followed by the text `0`.
     fn reference<'a>(&self, text: &'a str, groups: usize) -> Option<(usize, &'a str)> {
         if let Some((name, rest)) = text.strip_prefix('{').and_then(|it| it.split_once('}')) {
-            return Some((self.names.get(name).copied().or_else(|| name.parse().ok())?, rest));
+            return Some((*self.names.get(name)?, rest));
         }
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
         (1..=digits).rev().find_map(|length| {

@@ -1,4 +1,4 @@
-// Generates regular expressions, and records what java.util.regex and RE2/J make of them:
+// Generates regular expressions, and records what java.util.regex (Java 25) and RE2/J make of them:
 //
 //   java -cp re2j-1.8.jar Record.java SEED COUNT > recorded.tsv
 //

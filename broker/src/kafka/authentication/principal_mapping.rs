@@ -108,6 +108,12 @@ mod tests {
         assert_eq!(user(r"RULE:^CN=(\p{L}+)$/$1/", "CN=jürgen").as_deref(), Some("jürgen"));
         assert_eq!(user("RULE:.*/x/", "CN=bob").as_deref(), Some("xx"));
         assert_eq!(user("RULE:^.*$/x/", "CN=bob").as_deref(), Some("x"));
+        assert_eq!(user(r"RULE:^CN=(.*?)\b.*$/$1/", "CN=ΟΔΟΣ straße").as_deref(), Some("ΟΔΟΣ "));
+        assert_eq!(user(r"RULE:^CN=(.*?)\b.*$/$1/", "CN=ΟΔΟΣ"), None);
+        assert_eq!(user(r"RULE:^CN=(.*)$/$2/", "CN=bob").as_deref(), Some("$2"));
+        for rule in ["RULE:^CN=.*$/a$1/", "RULE:^CN=(.*)$/${1}/", "RULE:^CN=(.*)$/$1$/"] {
+            PrincipalMapping::parse(rule).expect(rule).user("CN=bob").expect_err(rule);
+        }
         PrincipalMapping::parse(r"RULE:^CN=(?P<n>\w+)$/${n}/").expect_err("not Java's syntax");
     }
 }

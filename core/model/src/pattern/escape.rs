@@ -37,9 +37,17 @@ impl Scanner {
             ('p' | 'P', _) => Escape::Set(self.property(c == 'P')?),
             ('A', _) | ('G', true) => Escape::Assertion(r"\A"),
             ('z', _) | ('Z', true) => Escape::Assertion(r"\z"),
-            // RE2's word boundaries consider only ASCII, which `(?-u:...)` selects in Rust.
-            ('b', is_java) => Escape::Assertion(if is_java { r"\b" } else { r"(?-u:\b)" }),
-            ('B', is_java) => Escape::Assertion(if is_java { r"\B" } else { r"(?-u:\B)" }),
+            ('b', true) if self.flags.unicode_classes => Escape::Assertion(r"\b"),
+            ('B', true) if self.flags.unicode_classes => Escape::Assertion(r"\B"),
+            // Other word boundaries consider only ASCII. The engine for Java's dialect has no `(?-u:...)`.
+            ('b', true) => {
+                Escape::Assertion("(?:(?<=[[:word:]])(?![[:word:]])|(?<![[:word:]])(?=[[:word:]]))")
+            }
+            ('B', true) => {
+                Escape::Assertion("(?:(?<=[[:word:]])(?=[[:word:]])|(?<![[:word:]])(?![[:word:]]))")
+            }
+            ('b', false) => Escape::Assertion(r"(?-u:\b)"),
+            ('B', false) => Escape::Assertion(r"(?-u:\B)"),
             ('Q', _) => Escape::Quoted(self.quoted()),
             ('1'..='9', true) => Escape::Backreference(usize::from(c as u8 - b'0')),
             ('k', true) if self.eat("<") => Escape::NamedBackreference(self.group_name()?),
