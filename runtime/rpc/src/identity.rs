@@ -22,6 +22,8 @@ const PATH: &str = "/minikafka.witness.v1.Witness/Facts";
 const PREFIX_BYTES: usize = 5;
 const NOT_COMPRESSED: u8 = 0;
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
+/// A name that no topic can have.
+const NO_SUCH_TOPIC: &str = "?";
 
 /// The JSON with which a node says who it is.
 #[derive(Debug, Serialize, Deserialize)]
@@ -64,7 +66,8 @@ where
     let max_level = match identity.max_level {
         Some(max_level) => max_level,
         None => {
-            let question = encode(&PartitionQuery::without_partition());
+            // The response to a query without a topic lists partitions, and so has no bound.
+            let question = encode(&PartitionQuery::new(NO_SUCH_TOPIC, 0));
             let request = FactsRequest {
                 cluster_id: identity.cluster.clone(),
                 protocol_level: PROTOCOL_LEVEL,
@@ -137,6 +140,7 @@ mod tests {
         let respond = |request: FactsRequest| {
             let facts = match request.cluster_id.as_str() {
                 "" => r#"{"cluster":"c","node":{"broker":2},"founding":null,"copy_name":null}"#.to_owned(),
+                "c" if request.question.contains(r#""topic":"""#) => panic!("a query for all partitions"),
                 "c" => format!(r#"{{"max_level":{max_level},"broker":{{}}}}"#),
                 other => panic!("a request for the cluster {other}"),
             };
