@@ -300,6 +300,11 @@ impl Controllers {
         self.transport.dialer().failures().first().map(|(_, failure)| failure.error.to_string())
     }
 
+    /// Whether a controller has just been refused for its release.
+    pub(super) fn is_any_too_old(&self) -> bool {
+        self.transport.dialer().older_release().is_some()
+    }
+
     /// Moves on to the next controller, unless another task has already done so since `generation`.
     pub(crate) fn rotate(&self, generation: u64) {
         let mut current = self.current.lock();

@@ -293,6 +293,9 @@ impl LifecycleManager {
             Err(_no_response) => {
                 // Stop reporting the reason for an earlier refusal.
                 self.epoch.set_refused(None);
+                if self.controllers.is_any_too_old() {
+                    self.apply_input(|core, now, _| core.controller_is_too_old(now));
+                }
                 Err(None)
             }
         };

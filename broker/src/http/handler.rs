@@ -49,10 +49,14 @@ impl HttpHandler for BrokerHttp {
         if self.stopping.requested() {
             reasons.push(format!("broker {} is stopping", self.settings.id));
         } else if self.registered.get().is_none() {
-            let why = self.registered.refused().map_or_else(
-                || "no active controller has responded".to_owned(),
-                |refused| format!("the active controller rejected it: {refused}"),
-            );
+            let why = match (
+                self.registered.refused(),
+                self.explainer.security.controllers.dialer().older_release(),
+            ) {
+                (Some(refused), _) => format!("the active controller rejected it: {refused}"),
+                (None, Some(older)) => older.to_string(),
+                (None, None) => "no active controller has responded".to_owned(),
+            };
             reasons.push(format!("broker {} is not registered yet: {why}", self.settings.id));
         } else if let Some(why) = &*self.suspension.borrow() {
             reasons.push(format!("broker {}: {why}", self.settings.id));

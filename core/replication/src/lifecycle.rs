@@ -141,8 +141,8 @@ pub enum LifecycleEffect {
 #[derive(Debug)]
 pub struct BrokerLifecycle {
     config: LifecycleConfig,
-    /// When the broker started, from which the registration timeout counts.
-    started: Mono,
+    /// The time from which the registration timeout counts.
+    registering_since: Mono,
     phase: Phase,
     /// The number of registration requests sent so far.
     attempt: u64,
@@ -200,7 +200,7 @@ impl BrokerLifecycle {
     pub fn new(config: LifecycleConfig, now: Mono) -> BrokerLifecycle {
         BrokerLifecycle {
             config,
-            started: now,
+            registering_since: now,
             phase: Phase::Registering,
             attempt: 0,
             registration_in_flight: false,
@@ -260,6 +260,12 @@ impl BrokerLifecycle {
         self.responds_until = self.responds_until.max(awake_at.after(longest_gap));
     }
 
+    /// A controller runs a release that is too old. The registration timeout starts again, because a broker that
+    /// exited would only be restarted, and could not say why it waits.
+    pub fn controller_is_too_old(&mut self, now: Mono) {
+        self.registering_since = now;
+    }
+
     /// The epoch, once registered.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         match self.phase {
@@ -313,7 +319,7 @@ impl BrokerLifecycle {
 
     /// When a broker that is still not registered gives up.
     fn registration_deadline(&self) -> Mono {
-        self.started.after(self.config.registration_timeout)
+        self.registering_since.after(self.config.registration_timeout)
     }
 
     /// When a controlled shutdown proceeds without the controller's approval.

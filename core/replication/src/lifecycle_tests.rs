@@ -66,6 +66,16 @@ fn registration_is_tried_each_interval_and_given_up_after_a_minute() {
 }
 
 #[test]
+fn registration_is_not_given_up_while_a_controller_is_too_old() {
+    let mut it = Fixture::new();
+    it.lifecycle.controller_is_too_old(at(58_000));
+    it.lifecycle.tick(at(60_000), &mut it.out);
+    assert_eq!(it.took(), [LifecycleEffect::Register { attempt: 1 }]);
+    it.lifecycle.tick(at(118_000), &mut it.out);
+    assert_eq!(it.took(), [LifecycleEffect::GiveUp { last: None }]);
+}
+
+#[test]
 fn a_state_change_triggers_a_heartbeat() {
     let mut it = Fixture::new();
     it.lifecycle.tick(at(0), &mut it.out);

@@ -16,6 +16,7 @@ pub(crate) fn address_cause(fault: &AddressFault) -> Cause {
     match fault.kind {
         AddressFaultKind::Unresolved | AddressFaultKind::Outdated => Cause::DnsFailure,
         AddressFaultKind::WrongPeer if fault.is_second_cluster => Cause::SecondCluster,
+        AddressFaultKind::WrongPeer if fault.is_older_release => Cause::OlderRelease,
         AddressFaultKind::WrongPeer => Cause::WrongPeer,
         AddressFaultKind::Unreachable => Cause::LinkCut,
     }
@@ -25,7 +26,7 @@ pub(crate) fn address_cause(fault: &AddressFault) -> Cause {
 fn remedy(fault: &AddressFault) -> &'static str {
     match address_cause(fault) {
         Cause::DnsFailure => " Check the name and the name servers.",
-        Cause::SecondCluster => "",
+        Cause::SecondCluster | Cause::OlderRelease => "",
         Cause::LinkCut if fault.has_failed_handshake => "",
         Cause::LinkCut => " That broker is running, so check the network and advertised.listeners.",
         _ => " Check DNS, advertised.listeners, controller.quorum.voters and node.id.",

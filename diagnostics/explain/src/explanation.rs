@@ -89,6 +89,8 @@ pub enum Cause {
     TransactionTopicMissing,
     /// Nodes of a separately founded cluster use the same cluster id.
     SecondCluster,
+    /// A node runs a release from which there is no rolling upgrade.
+    OlderRelease,
     /// A second process keeps trying to join with the id of a node.
     DuplicateNode,
     /// A node that matters has not answered in time, but is not known to be down.

@@ -196,7 +196,11 @@ impl ClusterView<'_> {
             let makes_redundant = |known: &Problem| {
                 let is_about_address = matches!(
                     known.cause,
-                    Cause::DnsFailure | Cause::WrongPeer | Cause::SecondCluster | Cause::LinkCut
+                    Cause::DnsFailure
+                        | Cause::WrongPeer
+                        | Cause::SecondCluster
+                        | Cause::OlderRelease
+                        | Cause::LinkCut
                 );
                 let explains_silence = is_about_address
                     && matches!(problem.cause, Cause::BrokerSilent | Cause::ControllerSilent);

@@ -504,6 +504,9 @@ pub struct AddressFault {
     pub failing_ms: u64,
     /// The wrong peer has the right ids, but belongs to another founding or copy. `text` then has the remedy.
     pub is_second_cluster: bool,
+    /// The peer's release is too old to work with. `text` then has the remedy.
+    #[serde(default)]
+    pub is_older_release: bool,
     /// The connection to an unreachable broker was accepted, and failed in its TLS or gRPC handshake.
     #[serde(skip)]
     pub has_failed_handshake: bool,

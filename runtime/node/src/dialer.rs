@@ -32,6 +32,9 @@ pub enum AddressError {
     /// copy. The text ends with the remedy.
     #[error("{0}")]
     SecondCluster(String),
+    /// The responding node runs a release from which there is no rolling upgrade. The text ends with the remedy.
+    #[error("{0}")]
+    OlderRelease(String),
 }
 
 /// The history of the connections over one transport. Nodes are named as in `broker 1`.
@@ -91,6 +94,14 @@ impl Dialer {
         errors.retain(|((node, address), _)| self.last_address(node).is_none_or(|last| last == *address));
         errors.into_iter().map(|((node, _), error)| (node, error)).collect()
     }
+
+    /// The error for a node that has just been refused for its release, if there is one.
+    pub fn older_release(&self) -> Option<AddressError> {
+        self.failures()
+            .into_iter()
+            .map(|(_, it)| it.error)
+            .find(|it| matches!(it, AddressError::OlderRelease(_)))
+    }
 }
 
 impl DialHistory {
@@ -128,6 +139,11 @@ impl DialHistory {
     /// Records why the address does not lead to the node. `None` clears the error, for a failure that has
     /// another cause.
     pub fn set_error(&mut self, error: Option<AddressError>) {
+        if let Some(older @ AddressError::OlderRelease(_)) = &error
+            && self.failure.as_ref().is_none_or(|it| it.error != *older)
+        {
+            tracing::warn!("{older}");
+        }
         let last = Instant::now();
         let first = self.failure.as_ref().map_or(last, |it| it.first);
         self.failure = error.map(|error| AddressFailure { error, first, last });

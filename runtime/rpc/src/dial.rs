@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use minikafka_metadata::OlderRelease;
 use minikafka_model::{ClusterId, Founding, FoundingMismatch};
 use minikafka_node::net::split_host_port;
 use minikafka_node::{AddressError, DialHistory, OtherHost, Transport};
@@ -59,8 +58,6 @@ pub enum DialError {
     /// No process listens there.
     #[error("connection refused by {0}")]
     Refused(SocketAddr),
-    #[error("the node at {0} is too old: {1}")]
-    OlderRelease(SocketAddr, OlderRelease),
     #[error("{0}")]
     Failed(String),
 }
@@ -170,7 +167,9 @@ impl Target {
             running.remove(&socket);
 
             let failure = match result {
-                Ok((_, Err(older))) => DialError::OlderRelease(socket, older),
+                Ok((_, Err(older))) => {
+                    AddressError::OlderRelease(format!("the node at {socket} is too old: {older}")).into()
+                }
                 Ok((connection, Ok(found))) if !self.is_expected(&found) => {
                     if self.accepts_substitute(&found) {
                         substitute = Some(Reached { connection, socket, node: found.node.clone() });

@@ -19,7 +19,9 @@ pub(crate) fn address_fault((peer, failure): (String, AddressFailure)) -> Addres
     let kind = match failure.error {
         AddressError::Unresolved(_) => AddressFaultKind::Unresolved,
         AddressError::Outdated(..) => AddressFaultKind::Outdated,
-        AddressError::WrongPeer { .. } | AddressError::SecondCluster(_) => AddressFaultKind::WrongPeer,
+        AddressError::WrongPeer { .. } | AddressError::SecondCluster(_) | AddressError::OlderRelease(_) => {
+            AddressFaultKind::WrongPeer
+        }
     };
     let failing_ms = failure.first.elapsed().as_millis() as u64;
     let is_second_cluster = matches!(failure.error, AddressError::SecondCluster(_));
@@ -29,6 +31,7 @@ pub(crate) fn address_fault((peer, failure): (String, AddressFailure)) -> Addres
         text: failure.error.to_string(),
         failing_ms,
         is_second_cluster,
+        is_older_release: matches!(failure.error, AddressError::OlderRelease(_)),
         has_failed_handshake: false,
     }
 }

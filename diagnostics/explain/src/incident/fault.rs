@@ -143,8 +143,9 @@ fn reported_problems(evidence: &Evidence) -> Vec<Fault> {
     let lacks_quorum = by_code.contains_key(&Code::NoQuorum);
     let fault = |(code, problems): (Code, Vec<Problem>)| {
         let nodes = BTreeSet::from_iter(problems.iter().filter_map(Problem::parsed_node));
-        let breaks_controller_address = matches!(code, Code::DnsFailure | Code::WrongPeer)
-            && nodes.iter().any(|node| node.broker_id().is_none());
+        let breaks_controller_address =
+            matches!(code, Code::DnsFailure | Code::WrongPeer | Code::OlderRelease)
+                && nodes.iter().any(|node| node.broker_id().is_none());
         let breaks_quorum = code == Code::NoQuorum || (lacks_quorum && breaks_controller_address);
         Fault { code, nodes, kind: Kind::Reported(problems), breaks_quorum }
     };

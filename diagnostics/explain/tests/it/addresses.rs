@@ -16,6 +16,7 @@ fn reports(cluster: &Cluster, peer: &str, kind: AddressFaultKind, failing_ms: u6
         text: "the error".to_owned(),
         failing_ms,
         is_second_cluster: false,
+        is_older_release: false,
     };
     reports[1].address_faults.push(fault);
     reports

@@ -313,6 +313,7 @@ fn unreachable_fault(node: &Node, failure: &NoResponse) -> AddressFault {
         text: failure.reason.clone(),
         failing_ms: 0,
         is_second_cluster: false,
+        is_older_release: false,
         has_failed_handshake: failure.has_failed_handshake,
     }
 }

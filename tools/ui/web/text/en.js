@@ -255,6 +255,7 @@ export const en = {
   "cause.dns_failure": "The name of a node does not resolve.",
   "cause.wrong_peer": "Another node responds at a node's address.",
   "cause.second_cluster": "A second cluster has the same cluster id.",
+  "cause.older_release": "A node runs a release before 0.7.0.",
   "cause.duplicate_node": "A second process keeps trying to join with a node's id.",
   "cause.controller_silent": "A controller does not respond.",
 
