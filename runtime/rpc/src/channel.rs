@@ -1,4 +1,4 @@
-//! Runs tonic's clients and servers over a [`Transport`].
+//! Runs tonic's clients and servers over a [`Transport`](minikafka_node::Transport).
 
 use std::future::ready;
 use std::io;
@@ -76,7 +76,7 @@ impl Target {
     }
 }
 
-/// Adapts the connections that [`Transport::accept`] has authenticated to tonic's server.
+/// Adapts the connections that `Transport::accept` has authenticated to tonic's server.
 pub fn incoming(mut accepted: mpsc::Receiver<Stream>) -> impl futures::Stream<Item = io::Result<Accepted>> {
     futures::stream::poll_fn(move |context| accepted.poll_recv(context).map(|it| it.map(Accepted).map(Ok)))
 }
