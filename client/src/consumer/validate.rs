@@ -95,10 +95,11 @@ pub(super) async fn look_up(
         }
     }
     let wait = shared.config.request_timeout;
-    let (starts, ends) = futures::join!(
+    let (starts, ends) = futures::future::join(
         request_offsets(&connection, &starts, shared.config.isolation_level, wait),
         request_epoch_ends(&connection, &epochs, wait),
-    );
+    )
+    .await;
 
     let mut starts = starts.map(BTreeMap::from_iter);
     let mut ends = ends.map(BTreeMap::from_iter);
