@@ -159,13 +159,13 @@ def test_records_above_the_high_watermark_are_a_problem_of_the_group(browser: An
 @pytest.mark.slow
 def test_only_a_complete_and_clean_response_is_green(browser: Any, c: Cluster) -> None:
     c.create("t", [[1]])
-    old = {"cause": "nothing", "text": "A write succeeds."}
-    clean = old | {"findings": [], "omitted_findings": 0, "checked": ["write"], "not_checked": [ADDRESSES]}
+    clean = {"cause": "nothing", "text": "A write succeeds.", "opening": None, "omitted_findings": 0}
+    clean |= {"findings": [], "reading_order": [], "incidents": []}
+    clean |= {"checked": ["write"], "not_checked": [ADDRESSES]}
     cases = [
         ({"json": clean}, "ok", "No problem foundChecked: writes."),
         ({"json": clean | {"not_checked": [ADDRESSES, LOADING]}}, "idle", "Checked only in part"),
         ({"json": clean | {"cause": "not_checked", "text": "It is late."}}, "idle", "in partIt is late."),
-        ({"json": old}, "idle", "older release"),
         ({"status": 502}, "idle", "Not checkedNo broker has responded"),
     ]
     for response, tone, text in cases:

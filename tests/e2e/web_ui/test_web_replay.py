@@ -361,7 +361,7 @@ def test_both_languages_cover_every_message_and_server_code(page):
         ("diagnostics/lab/src/view.rs", "LagCause", ["lag"]),
         ("diagnostics/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
         ("diagnostics/explain/src/stage.rs", "Stage", ["record_step"]),
-        ("diagnostics/explain/src/evidence.rs", "EvidenceKind", ["evidence"]),
+        ("diagnostics/explain/src/subject.rs", "EvidenceKind", ["evidence"]),
         ("diagnostics/explain/src/explanation.rs", "Outcome", ["verdict"]),
     ]:
         codes = variants(path, name)
