@@ -99,8 +99,8 @@ impl ClusterService {
         self.check_caller_as(Claimant::Node, caller)
     }
 
-    /// Checks that the caller runs a recent release, and has this controller's protocol level, cluster id and founding. The error
-    /// message gives the values of both sides.
+    /// Checks that the caller runs a recent release, and has this controller's protocol level, cluster id and
+    /// founding. The error message gives the values of both sides.
     ///
     /// A cluster is *founded* when its voters all start with empty directories. That can happen twice under
     /// the same cluster id, and the founding tells the two clusters apart. A caller of another founding is

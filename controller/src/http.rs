@@ -54,9 +54,12 @@ impl HttpHandler for ControllerHttpHandler {
         }
 
         let published = self.shared.published.load();
-        let older = self.diagnostics.security.controllers.dialer().older_release();
-        let older = older.filter(|_| published.quorum.leader.is_none()).map(|it| it.to_string());
-        if let Some(waiting) = older.or_else(|| waiting_for(&published)) {
+        if published.quorum.leader.is_none()
+            && let Some(older) = self.diagnostics.security.controllers.dialer().older_release()
+        {
+            return vec![format!("controller {id}: {older}")];
+        }
+        if let Some(waiting) = waiting_for(&published) {
             return vec![format!("controller {id}: {waiting}")];
         }
         match published.quorum.leader {
