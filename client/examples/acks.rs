@@ -2,6 +2,8 @@
 //!
 //!     cargo run -p minikafka-client --example acks -- 127.0.0.1:9092
 
+use std::time::Duration;
+
 use minikafka_client::{Acks, Client, ErrorCode, NewTopic, Record};
 
 #[tokio::main(flavor = "current_thread")]
@@ -9,12 +11,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let servers = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:9092".to_owned());
 
     let builder = Client::builder().bootstrap(servers).acks(Acks::All).require_min_insync_replicas(2);
-    let client = builder.set("delivery.timeout.ms", "15000")?.build()?;
+    let client = builder.delivery_timeout(Duration::from_secs(15)).build()?;
 
     let topic = NewTopic::new("payments").replication_factor(3).config("min.insync.replicas", "2");
-    let validate_only = false;
-    match client.admin().create_topics(&[topic], validate_only).await?.remove(0) {
-        (_name, Err(error)) if error.code != ErrorCode::TopicAlreadyExists => return Err(error.into()),
+    match client.admin().create_topic(topic).await {
+        Err(error) if error.kafka_code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error.into()),
         _ => {}
     }
 

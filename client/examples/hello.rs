@@ -11,17 +11,10 @@ use minikafka_client::{Client, NewTopic, Record, Start};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let servers = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:9092".to_owned());
     let client = Client::builder().bootstrap(servers).from_env("HELLO_")?.build()?;
-    match client.admin().create_topics(&[NewTopic::new("hello").partitions(1)], false).await {
-        Ok(responses) => {
-            for (name, made) in responses {
-                match made {
-                    Ok(_) => println!("made topic {name}"),
-                    Err(error) => println!("topic {name}: {error}"),
-                }
-            }
-        }
-        // Many clusters create a topic on the first write.
-        Err(error) => println!("cannot create the topic: {error}"),
+    match client.admin().create_topic(NewTopic::new("hello").partitions(1)).await {
+        Ok(_) => println!("made topic hello"),
+        // It may exist already, and many clusters create a topic on the first write.
+        Err(error) => println!("{error}"),
     }
 
     let producer = client.producer();

@@ -30,7 +30,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
 
     // A request gets its response within the sum of these two.
-    let builder = Client::builder().set("max.block.ms", "5000")?.set("delivery.timeout.ms", "15000")?;
+    let builder =
+        Client::builder().max_block(Duration::from_secs(5)).delivery_timeout(Duration::from_secs(15));
     let producer = builder.bootstrap(servers).build()?.producer();
     let routes = Router::new()
         .route("/orders", post(create_order))
@@ -50,8 +51,9 @@ async fn create_order(State(producer): State<Producer>, body: Bytes) -> (StatusC
     let status = match error.persisted() {
         // Repeating the request could store the order twice.
         Persisted::Maybe => StatusCode::GATEWAY_TIMEOUT,
-        Persisted::No if error.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
-        Persisted::No => StatusCode::INTERNAL_SERVER_ERROR,
+        Persisted::No if error.is_record_at_fault() => StatusCode::UNPROCESSABLE_ENTITY,
+        // The order is sound, so the caller keeps it and tries later.
+        Persisted::No => StatusCode::SERVICE_UNAVAILABLE,
     };
     (status, format!("{error}\n"))
 }

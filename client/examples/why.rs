@@ -4,6 +4,8 @@
 //!
 //! Kill brokers, stop them or hold their replication, and run it again.
 
+use std::time::Duration;
+
 use minikafka_client::{AttemptOutcome, Client, Persisted, Record};
 
 #[tokio::main(flavor = "current_thread")]
@@ -13,9 +15,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let servers = arguments.next().unwrap_or_else(|| "127.0.0.1:9092".to_owned());
     let client = Client::builder()
         .bootstrap(servers)
-        .set("delivery.timeout.ms", "5000")?
-        .set("max.block.ms", "5000")?
-        .set("require.min.insync.replicas", "2")?
+        .delivery_timeout(Duration::from_secs(5))
+        .max_block(Duration::from_secs(5))
+        .require_min_insync_replicas(2)
         .build()?;
 
     // Fails before sending if the topic is missing or guarantees fewer than two copies.

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::admin::Admin;
 use crate::config::{Acks, ClientConfig, ConfigError, Settings};
@@ -65,8 +66,51 @@ impl ClientBuilder {
 
     /// Sets `require.min.insync.replicas`. Producers then refuse to write to a topic that could acknowledge a record
     /// with fewer copies, because its `min.insync.replicas` or its replication factor is lower. It needs [`Acks::All`].
+    ///
+    /// On minikafka the leader enforces it too, so no write succeeds with fewer copies. On Kafka, one can between a
+    /// change of the topic and the producer's next lookup, for up to `metadata.max.age.ms`.
     pub fn require_min_insync_replicas(self, copies: u16) -> ClientBuilder {
         self.set_deferred("require.min.insync.replicas", &copies.to_string())
+    }
+
+    /// Sets `delivery.timeout.ms`: how long a buffered record may take to be delivered, with its retries.
+    pub fn delivery_timeout(self, time: Duration) -> ClientBuilder {
+        self.set_millis("delivery.timeout.ms", time)
+    }
+
+    /// Sets `max.block.ms`: how long `send` waits for metadata and for space in the buffer.
+    pub fn max_block(self, time: Duration) -> ClientBuilder {
+        self.set_millis("max.block.ms", time)
+    }
+
+    /// Sets `request.timeout.ms`: how long one request waits for its response.
+    pub fn request_timeout(self, time: Duration) -> ClientBuilder {
+        self.set_millis("request.timeout.ms", time)
+    }
+
+    /// Sets `default.api.timeout.ms`: how long a call such as those of [`Admin`] may take, with its retries.
+    pub fn default_api_timeout(self, time: Duration) -> ClientBuilder {
+        self.set_millis("default.api.timeout.ms", time)
+    }
+
+    /// Sets `socket.connection.setup.timeout.ms`: how long it may take to connect.
+    pub fn connection_setup_timeout(self, time: Duration) -> ClientBuilder {
+        self.set_millis("socket.connection.setup.timeout.ms", time)
+    }
+
+    /// Sets `transaction.timeout.ms`: after how long the coordinator aborts an open transaction.
+    pub fn transaction_timeout(self, time: Duration) -> ClientBuilder {
+        self.set_millis("transaction.timeout.ms", time)
+    }
+
+    /// Sets `session.timeout.ms`: after how long without a heartbeat a member leaves its group.
+    pub fn session_timeout(self, time: Duration) -> ClientBuilder {
+        self.set_millis("session.timeout.ms", time)
+    }
+
+    /// Sets `max.poll.interval.ms`: after how long without reading a record a member leaves its group.
+    pub fn max_poll_interval(self, time: Duration) -> ClientBuilder {
+        self.set_millis("max.poll.interval.ms", time)
     }
 
     /// Sets a function that chooses the partition of each record that names none. If it returns `None`, the
@@ -167,6 +211,11 @@ impl ClientBuilder {
     /// They are incomplete, invalid or unsupported, or a store cannot be read.
     pub fn connector(&self) -> Result<Connector, ConfigError> {
         Connector::load(&mut self.settings.clone())
+    }
+
+    /// Rounds up, because 0 has a meaning of its own for some keys.
+    fn set_millis(self, key: &str, time: Duration) -> ClientBuilder {
+        self.set_deferred(key, &time.as_nanos().div_ceil(1_000_000).to_string())
     }
 
     /// Sets a key, and leaves any error for [`ClientBuilder::build`] to return.

@@ -13,13 +13,10 @@
 //! let client = Client::builder().bootstrap("127.0.0.1:9092").build()?;
 //! let topic =
 //!     NewTopic::new("orders").partitions(3).replication_factor(3).config("min.insync.replicas", "2");
-//! // The request can succeed although a topic is refused, so each topic has its own result.
-//! for (_name, created) in client.admin().create_topics(&[topic], false).await? {
-//!     if let Err(error) = created
-//!         && error.code != ErrorCode::TopicAlreadyExists
-//!     {
-//!         return Err(error.into());
-//!     }
+//! if let Err(error) = client.admin().create_topic(topic).await
+//!     && error.kafka_code() != Some(ErrorCode::TopicAlreadyExists)
+//! {
+//!     return Err(error.into());
 //! }
 //!
 //! let producer = client.producer();

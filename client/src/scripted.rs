@@ -88,6 +88,8 @@ pub(crate) struct Model {
     /// The ports of brokers 1 and 2, where there are two.
     pub(crate) brokers: Option<(u16, u16)>,
     pub(crate) min_insync_replicas: i32,
+    /// The size of every ISR.
+    pub(crate) in_sync: i32,
     pub(crate) max_message_bytes: usize,
     /// The epoch and end offset that OffsetForLeaderEpoch returns.
     pub(crate) epoch_end: Option<(i32, i64)>,
@@ -124,6 +126,7 @@ impl Scripted {
             leader: 1,
             brokers: None,
             min_insync_replicas: 2,
+            in_sync: 3,
             max_message_bytes: usize::MAX,
             epoch_end: None,
             redirects_reads: false,
@@ -402,7 +405,7 @@ impl Model {
             leader_id: if self.has_leader { self.leader } else { -1 },
             leader_epoch: self.leader_epoch,
             replica_nodes: vec![1, 2, 3],
-            isr_nodes: vec![1],
+            isr_nodes: (1..=self.in_sync).collect(),
             ..Default::default()
         });
         let topic = MetadataTopic {

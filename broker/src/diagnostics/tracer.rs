@@ -208,7 +208,9 @@ impl Tracer {
             self.record_refusal(trace, &Refusal { topic: &hosted.topic, partition, code, why });
         };
         let written = match produced {
-            Ok(Produced::Done(written) | Produced::Waiting(written)) => written,
+            Ok(Produced::Done(written) | Produced::Waiting(written) | Produced::TooFewCopies(written)) => {
+                written
+            }
             Ok(Produced::Refused(refusal)) => return refuse(refusal.code(), &|| refusal.to_string()),
             Err(refusal) => return refuse(refusal.code(), &|| refusal.to_string()),
         };

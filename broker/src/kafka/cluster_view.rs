@@ -124,8 +124,3 @@ pub(crate) fn check_topic_name(name: &str) -> Result<(), String> {
     };
     Err(format!("Topic name is invalid: {problem}"))
 }
-
-/// Whether this is one of Kafka's internal topics, which clients may not produce to.
-pub(crate) fn is_internal(name: &str) -> bool {
-    matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
-}

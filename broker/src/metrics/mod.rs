@@ -101,7 +101,7 @@ impl TopicMetrics {
             Produced::Refused(ProduceRefusal::Batch(BatchRefusal::TooLarge { size, .. })) => {
                 self.bytes_rejected.add(*size as u64);
             }
-            Produced::Done(_) | Produced::Waiting(_) | Produced::Refused(_) => {}
+            Produced::Done(_) | Produced::Waiting(_) | Produced::TooFewCopies(_) | Produced::Refused(_) => {}
         }
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct ValidatedWrite {
     /// reported under the lock so that errors keep Kafka's precedence.
     pub(crate) batch: Result<Batch<Checked>, BatchRefusal>,
     pub(crate) acks: Acks,
+    /// How many in-sync replicas the producer requires, or 0.
+    required_isr: usize,
     pub(crate) timeout: Duration,
     /// For a transactional batch, the result of [`ReplicaManager::begin_verification`].
     pub(crate) guard: Option<VerificationGuard>,
@@ -55,11 +57,12 @@ impl ValidatedWrite {
     pub(crate) fn new(
         batch: Result<Batch<Checked>, BatchRefusal>,
         acks: Acks,
+        required_isr: usize,
         timeout: Duration,
         guard: Option<VerificationGuard>,
         is_early: bool,
     ) -> ValidatedWrite {
-        ValidatedWrite { batch, acks, timeout, guard, is_early, was_held: false }
+        ValidatedWrite { batch, acks, required_isr, timeout, guard, is_early, was_held: false }
     }
 
     /// The trace id of a valid batch.
@@ -75,6 +78,7 @@ struct WriteContext {
     stamp: Option<ProducerStamp>,
     records: i32,
     bytes: usize,
+    required_isr: usize,
     timeout: Duration,
     is_early: bool,
 }
@@ -82,7 +86,14 @@ struct WriteContext {
 impl WriteContext {
     /// Reassembles a write that the replica has not taken, so that the caller can try it again later.
     fn hold(&self, ClientWrite { produce, guard, is_early }: ClientWrite) -> AppendResult {
-        let write = ValidatedWrite::new(produce.batch, produce.acks, self.timeout, guard, is_early);
+        let write = ValidatedWrite::new(
+            produce.batch,
+            produce.acks,
+            self.required_isr,
+            self.timeout,
+            guard,
+            is_early,
+        );
         AppendResult::Held(Box::new(ValidatedWrite { was_held: true, ..write }))
     }
 }
@@ -94,6 +105,7 @@ pub(crate) struct DelayedWrite {
     pub(crate) done: oneshot::Receiver<ProduceDone>,
     ticket: Ticket,
     last_offset: Offset,
+    required_isr: usize,
     /// The first epoch of the leadership that appended the batch. A later leadership may have replaced it.
     leader_since: LeaderEpoch,
 }
@@ -117,6 +129,9 @@ impl AppendResult {
 
         AppendResult::Done(match produced {
             Ok(Produced::Done(written) | Produced::Waiting(written)) => WriteOutcome::Written(written),
+            Ok(Produced::TooFewCopies(written)) => {
+                WriteOutcome::Waited(ProduceDone::TooFewAfterAppend(written))
+            }
             Ok(Produced::Refused(refusal)) => WriteOutcome::Refused(refusal),
             Err(refusal) => WriteOutcome::TransactionRefused(refusal),
         })
@@ -268,14 +283,15 @@ impl ReplicaManager {
         written: Written,
         deadline: Mono,
     ) -> AppendResult {
-        let DelayedWrite { ticket, leader_since, .. } = *expired;
+        let DelayedWrite { ticket, leader_since, required_isr, .. } = *expired;
         let Some(hosted) = self.get(at) else { return AppendResult::Done(WriteOutcome::NotHosted) };
         let now = self.clock.mono();
 
         let result = self.with_replica(&hosted, |replica, _| {
-            match replica.resume_write(now, leader_since, written, ticket, deadline) {
+            match replica.resume_write(now, leader_since, written, required_isr, ticket, deadline) {
                 Some(produced) => {
-                    let delayed = self.add_to_purgatory(&hosted, Some(leader_since), &produced, ticket);
+                    let delayed =
+                        self.add_to_purgatory(&hosted, Some(leader_since), &produced, ticket, required_isr);
                     AppendResult::new(Ok(produced), delayed)
                 }
                 None => AppendResult::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written))),
@@ -308,7 +324,7 @@ impl ReplicaManager {
             let delayed = produced
                 .as_ref()
                 .ok()
-                .and_then(|it| self.add_to_purgatory(&hosted, replica.leader_since(), it, ticket));
+                .and_then(|it| self.add_to_purgatory(&hosted, replica.leader_since(), it, ticket, 0));
             AppendResult::new(produced, delayed)
         });
         self.perform(&hosted, effects);
@@ -323,7 +339,7 @@ impl ReplicaManager {
         write: ValidatedWrite,
     ) -> (ClientWrite, WriteContext) {
         let trace = write.trace();
-        let ValidatedWrite { batch, acks, timeout, guard, is_early, was_held } = write;
+        let ValidatedWrite { batch, acks, required_isr, timeout, guard, is_early, was_held } = write;
         let ticket = self.purgatory.ticket();
         let stamp = batch.as_ref().ok().and_then(producer_stamp);
         let records = batch.as_ref().map_or(0, |batch| batch.header().count);
@@ -333,8 +349,8 @@ impl ReplicaManager {
             self.diagnostics.tracer.record_arrival(hosted, trace, bytes, records);
         }
 
-        let produce = Produce { batch, acks, ticket, deadline: now.after(timeout) };
-        let context = WriteContext { ticket, trace, stamp, records, bytes, timeout, is_early };
+        let produce = Produce { batch, acks, required_isr, ticket, deadline: now.after(timeout) };
+        let context = WriteContext { ticket, trace, stamp, records, bytes, required_isr, timeout, is_early };
         (ClientWrite { produce, guard, is_early }, context)
     }
 
@@ -358,6 +374,7 @@ impl ReplicaManager {
         leader_since: Option<LeaderEpoch>,
         produced: &Produced,
         ticket: Ticket,
+        required_isr: usize,
     ) -> Option<DelayedWrite> {
         let Produced::Waiting(written) = *produced else { return None };
 
@@ -366,6 +383,7 @@ impl ReplicaManager {
             done: self.purgatory.write(ticket, hosted.at, written),
             ticket,
             last_offset: written.last_offset,
+            required_isr,
             leader_since: leader_since.expect("writes wait only on a leader"),
         })
     }
@@ -388,7 +406,7 @@ impl ReplicaManager {
             replica.postpone_write(context.ticket, last_offset, deadline);
         }
 
-        self.add_to_purgatory(hosted, leader_since, produced, context.ticket)
+        self.add_to_purgatory(hosted, leader_since, produced, context.ticket, context.required_isr)
     }
 
     /// Counts an append, traces its response if that is due, and returns the state of its write.

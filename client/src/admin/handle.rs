@@ -148,6 +148,10 @@ impl Admin {
     }
 }
 
+pub(super) fn owned_names(names: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
+    names.into_iter().map(|name| name.as_ref().to_owned()).collect()
+}
+
 /// Converts a timeout to the protocol's milliseconds, rounding up so that the broker never gives up first.
 pub(crate) fn millis(limit: Duration) -> i32 {
     i32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)

@@ -10,7 +10,7 @@ use minikafka_wire::describe_topic_partitions::{
 };
 use minikafka_wire::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 
-use super::handle::{Admin, RetryPolicy, millis};
+use super::handle::{Admin, RetryPolicy, millis, owned_names};
 use super::topics::not_controller;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{PartitionView, TopicView, node, node_ids};
@@ -129,13 +129,14 @@ impl Admin {
     /// No broker is reachable, or the request times out.
     pub async fn describe_topic_partitions(
         &self,
-        names: &[String],
+        names: impl IntoIterator<Item = impl AsRef<str>>,
         page: i32,
     ) -> Result<Vec<TopicDescription>, Error> {
+        let names = owned_names(names);
         let admin = self.clone();
         self.any_broker("describing topics", RetryPolicy::ReadOnly, |connection, left| {
             let admin = admin.clone();
-            let names = names.to_vec();
+            let names = names.clone();
             async move {
                 // A broker without this API describes topics in its metadata, which has no eligible replicas.
                 if connection.offered().common(ApiKey::DescribeTopicPartitions, i16::MAX).is_none() {

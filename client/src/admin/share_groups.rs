@@ -10,7 +10,7 @@ use minikafka_wire::describe_share_group_offsets::{DescribeShareGroupOffsetsRequ
 use minikafka_wire::share_group_describe::ShareGroupDescribeRequest;
 
 use super::group_description::{GroupDescription, GroupMember};
-use super::handle::Admin;
+use super::handle::{Admin, owned_names};
 use crate::config::GroupProtocol;
 use crate::connection::Connection;
 use crate::coordinator::{Coordinator, TopicPartition, by_topic, flatten};
@@ -104,10 +104,11 @@ impl Admin {
     pub async fn delete_share_group_offsets(
         &self,
         group: &str,
-        topics: &[String],
+        topics: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<Vec<(String, Result<(), BrokerError>)>, Error> {
         let coordinator = &Coordinator::new(&self.shared, group);
-        let topics = topics.iter().map(|name| delete::RequestTopic { topic_name: name.clone() }).collect();
+        let topics =
+            owned_names(topics).into_iter().map(|topic_name| delete::RequestTopic { topic_name }).collect();
         let request = &DeleteShareGroupOffsetsRequest { group_id: group.to_owned(), topics };
         coordinator
             .retry("deleting offsets of", |connection| async move {

@@ -8,7 +8,7 @@ use minikafka_wire::create_topics::{
 };
 use minikafka_wire::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
-use super::handle::{Admin, RetryPolicy, millis};
+use super::handle::{Admin, RetryPolicy, millis, owned_names};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, TopicView};
 
@@ -120,6 +120,19 @@ pub(super) fn not_controller<K, T>(results: &[(K, Result<T, BrokerError>)]) -> R
 }
 
 impl Admin {
+    /// Creates one topic.
+    ///
+    /// # Errors
+    /// As [`Admin::create_topics`], or the broker refuses the topic. If it exists, [`Error::kafka_code`] is
+    /// `TopicAlreadyExists`.
+    pub async fn create_topic(&self, topic: NewTopic) -> Result<CreatedTopic, Error> {
+        let what = format!("creating topic {}", topic.name);
+        match self.create_topics(&[topic], /* validate_only */ false).await?.pop() {
+            Some((_, created)) => created.map_err(|error| Error::broker(what, error)),
+            None => Err(Error::local(what, ErrorCode::UnknownServerError, "the response omits the topic")),
+        }
+    }
+
     /// Creates topics. With `validate_only`, nothing is created.
     ///
     /// # Errors
@@ -149,13 +162,14 @@ impl Admin {
     /// As [`Admin::create_topics`].
     pub async fn delete_topics(
         &self,
-        names: &[String],
+        names: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<Vec<(String, Result<(), BrokerError>)>, Error> {
+        let names = owned_names(names);
         let state = |name: &String| DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::ZERO };
         self.any_broker("deleting topics", RetryPolicy::Mutating, |connection, left| {
             let request = DeleteTopicsRequest {
                 topics: names.iter().map(state).collect(),
-                topic_names: names.to_vec(),
+                topic_names: names.clone(),
                 timeout_ms: millis(left),
             };
             async move {
@@ -187,8 +201,12 @@ impl Admin {
     ///
     /// # Errors
     /// No broker is reachable, or the request times out.
-    pub async fn describe_topics(&self, names: &[String]) -> Result<Vec<TopicView>, Error> {
-        let mut view = self.look(Some(names.to_vec())).await?;
+    pub async fn describe_topics(
+        &self,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<Vec<TopicView>, Error> {
+        let names = owned_names(names);
+        let mut view = self.look(Some(names.clone())).await?;
         let missing = |name: &String| TopicView {
             name: name.clone(),
             id: None,

@@ -132,6 +132,9 @@ impl Accumulator {
                 return;
             }
             BatchResponse::Refused { error, base } => {
+                if batch.count() == 1 && is_about_records(error.code) {
+                    batch.outcome.set_invalid_records([(0, None)].into());
+                }
                 let may_be_stored = base.is_some() || may_be_returned_after_append(error.code);
                 AttemptOutcome::Refused { error, may_be_stored }
             }
@@ -378,6 +381,17 @@ fn is_sequence_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch | ErrorCode::UnknownProducerId
+    )
+}
+
+/// Whether the leader has refused a batch for the size or the contents of its records.
+fn is_about_records(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::MessageTooLarge
+            | ErrorCode::RecordListTooLarge
+            | ErrorCode::InvalidRecord
+            | ErrorCode::InvalidTimestamp
     )
 }
 

@@ -4,6 +4,10 @@
 //! `require.min.insync.replicas`. If that key is set, writes wait for a recent value, so the task renews it
 //! after half of `metadata.max.age.ms`, before it expires. Otherwise the value is used only in a warning and
 //! in error messages, and is renewed only when a write fails because too few replicas are in sync.
+//!
+//! People lower the minimum when the ISR is too small. So with that key, the task also renews the value after
+//! such a failure, when the metadata shows a smaller ISR, and with a backoff for as long as an ISR is below
+//! the requirement.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +15,7 @@ use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode, TopicId};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::failure::CURRENT_FOR;
@@ -19,12 +23,14 @@ use crate::admin::{min_isr_of_response, min_isr_request};
 use crate::backoff::Backoff;
 use crate::connection::OwnLane;
 use crate::error::Error;
-use crate::metadata::TopicView;
+use crate::metadata::{ClusterView, TopicView};
 use crate::shared::Shared;
 use crate::watch;
 
 /// The longest backoff between failed lookups. A write that needs the value ends the backoff early.
 const MAX_IDLE_BACKOFF: Duration = Duration::from_secs(300);
+/// The longest backoff between lookups while an ISR is smaller than the producer requires.
+const MAX_SMALL_ISR_BACKOFF: Duration = Duration::from_secs(10);
 /// The shortest time for which a looked-up value is valid. Without this floor, `try_send` would never find a
 /// valid one under `metadata.max.age.ms=0`.
 pub(super) const MIN_LIFETIME: Duration = Duration::from_millis(200);
@@ -56,6 +62,11 @@ impl Durability {
 pub(super) fn fewest_replicas(topic: &TopicView) -> u16 {
     let fewest = topic.partitions.values().map(|partition| partition.replicas.len()).min();
     u16::try_from(fewest.unwrap_or(1)).unwrap_or(u16::MAX)
+}
+
+/// The size of the smallest ISR among the topic's partitions, if the topic is known.
+fn smallest_isr(view: &ClusterView, topic: &str) -> Option<usize> {
+    view.topic(topic)?.partitions.values().map(|partition| partition.isr.len()).min()
 }
 
 /// The last results of a topic's lookups, each with the time at which it was requested.
@@ -148,8 +159,10 @@ impl DurabilityCache {
         let config = &self.shared.config;
         let is_required = config.require_min_insync_replicas.is_some();
         let mut failures = 0;
+        let mut lookups_with_small_isr = 0;
         loop {
             let requested = Instant::now();
+            let isr_at_lookup = smallest_isr(&self.shared.metadata_cache.view(), topic);
             let connected = self.shared.metadata_cache.any().await;
             let uses_zookeeper =
                 connected.as_ref().is_ok_and(|connection| connection.offered().uses_zookeeper());
@@ -172,7 +185,7 @@ impl DurabilityCache {
                     let value = Some((durability, requested));
                     entry.lookups.send_replace(Lookups { value, failure: None });
                     on_result(value);
-                    if is_required { config.metadata_max_age.max(MIN_LIFETIME) / 2 } else { Duration::MAX }
+                    self.renewal_interval(durability, isr_at_lookup, &mut lookups_with_small_isr)
                 }
                 Err(error) => {
                     tracing::debug!("min.insync.replicas of {topic} is not known: {error}");
@@ -193,9 +206,55 @@ impl DurabilityCache {
                 }
             };
 
-            // With ZooKeeper, look the value up again only when a write asks for it.
+            // With ZooKeeper, look the value up again only when there is a reason.
             let next_lookup_in = if uses_zookeeper { Duration::MAX } else { next_lookup_in };
-            let _ = timeout(next_lookup_in, wanted).await;
+            select! {
+                biased;
+                () = wanted => {}
+                () = self.until_isr_shrinks(topic, isr_at_lookup), if is_required => {}
+                () = sleep(next_lookup_in) => {}
+            }
+        }
+    }
+
+    /// The time from a successful lookup to the next. `small_isr_count` counts the consecutive lookups at
+    /// which an ISR was smaller than the producer requires.
+    fn renewal_interval(
+        &self,
+        durability: Durability,
+        smallest_isr: Option<usize>,
+        small_isr_count: &mut u32,
+    ) -> Duration {
+        let config = &self.shared.config;
+        let Some(required) = config.require_min_insync_replicas else { return Duration::MAX };
+        let regular = config.metadata_max_age.max(MIN_LIFETIME) / 2;
+
+        // A topic that is known to be weak is looked up again by the next write.
+        let is_at_risk = durability.effective() >= required
+            && smallest_isr.is_some_and(|size| size < usize::from(required));
+        if !is_at_risk {
+            *small_isr_count = 0;
+            return regular;
+        }
+
+        // Only newer metadata shows that the ISR has recovered.
+        self.shared.metadata_cache.refresh();
+        let backoff = Backoff::new(config.retry_backoff_max.max(MIN_LIFETIME), MAX_SMALL_ISR_BACKOFF);
+        let pause = backoff.pause(*small_isr_count);
+        *small_isr_count = small_isr_count.saturating_add(1);
+        pause.min(regular)
+    }
+
+    /// Waits until the topic's smallest ISR is smaller than in the metadata before, where it was `size`.
+    async fn until_isr_shrinks(&self, topic: &str, mut size: Option<usize>) {
+        let mut updates = self.shared.metadata_cache.subscribe();
+        let shrunk = updates.wait_for(|state| {
+            let before = std::mem::replace(&mut size, smallest_isr(&state.view, topic));
+            size.is_some() && size < before
+        });
+        if shrunk.await.is_err() {
+            // The client is closed.
+            std::future::pending().await
         }
     }
 

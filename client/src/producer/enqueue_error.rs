@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use minikafka_model::PartitionIndex;
+use minikafka_model::{ErrorCode, PartitionIndex};
 
 use crate::error::Error;
 
@@ -102,8 +102,14 @@ impl EnqueueError {
         }
     }
 
+    /// Whether the record itself is the problem. See [`SendError::is_record_at_fault`](crate::SendError::is_record_at_fault).
+    pub fn is_record_at_fault(&self) -> bool {
+        matches!(self, EnqueueError::TooLarge { .. } | EnqueueError::NoSuchPartition { .. })
+            || self.kafka_code() == Some(ErrorCode::InvalidTopicException)
+    }
+
     /// Returns the broker's error code, if any.
-    pub fn kafka_code(&self) -> Option<minikafka_model::ErrorCode> {
+    pub fn kafka_code(&self) -> Option<ErrorCode> {
         match self {
             EnqueueError::Metadata { error, .. } => error.kafka_code(),
             _ => None,

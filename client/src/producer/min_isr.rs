@@ -12,6 +12,9 @@
 //! A topic can be reconfigured or recreated while its records are in the buffer, so the sender checks again
 //! before each request. If the topic has a new id, its batches wait for a lookup of the new topic. If its
 //! effective minimum is now below the required one, they fail.
+//!
+//! A lookup is outdated as soon as someone lowers the minimum. So each request also carries the requirement,
+//! and a minikafka leader enforces it (`core/replication/src/required_isr.rs`). Other brokers skip that field.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -10,6 +10,8 @@ use crate::coordinator::TransactionProtocol;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
     pub(crate) acks: Acks,
+    /// `require.min.insync.replicas`, or 0.
+    pub(crate) required_isr: u16,
     pub(crate) idempotent: bool,
     /// The transaction protocol if a `TransactionalProducer` wraps this producer, and `None` otherwise.
     pub(crate) transactions: Option<TransactionProtocol>,
@@ -28,6 +30,7 @@ impl Rules {
     pub(crate) fn of(config: &ClientConfig) -> Rules {
         Rules {
             acks: config.acks,
+            required_isr: config.require_min_insync_replicas.unwrap_or(0),
             idempotent: config.enable_idempotence,
             transactions: None,
             compression: config.compression,

@@ -58,6 +58,18 @@ impl SendError {
         }
     }
 
+    /// Whether the record itself is the problem: it is too large, its key or timestamp is invalid, or it names
+    /// an illegal topic or a partition that the topic lacks. Set such a record aside, and go on with the next.
+    ///
+    /// Otherwise keep it, even if the error is not retriable. A weak topic or a missing permission fails
+    /// every record until someone fixes it.
+    pub fn is_record_at_fault(&self) -> bool {
+        match &self.cause {
+            SendFailure::Enqueue(error) => error.is_record_at_fault(),
+            SendFailure::Delivery(error) => error.is_record_at_fault(),
+        }
+    }
+
     /// Whether sending the record again may succeed.
     pub fn is_retriable(&self) -> bool {
         match &self.cause {

@@ -19,13 +19,18 @@
 //! still being polled then runs, and clears its probe. If all earlier ones leave their probes unanswered for
 //! [`UNPOLLED_AFTER`], the waiting `send` overtakes them. The sends of one stream still keep their order,
 //! because the stream polls the probed futures first.
+//!
+//! The loop pays for that once. Each round polls some of its sends again, and so clears their probes. But the
+//! queue remembers the *task* whose sends were overtaken. A later send of that task wakes the task's other
+//! sends, and yields. If the task then polls it again and none of the others, they are unpolled.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
+use std::thread::ThreadId;
 use std::time::Duration;
 
 use minikafka_model::PartitionIndex;
@@ -42,20 +47,56 @@ const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const UNPOLLED_AFTER: Duration = Duration::from_millis(200);
 /// For how long the queue remembers that a send had to overtake another.
 const OVERTAKING_REMEMBERED_FOR: Duration = Duration::from_secs(2);
+/// How many of the tasks whose sends were overtaken the queue remembers.
+const REMEMBERED_TASKS: usize = 64;
+
+/// Who polls a send: a tokio task, or a thread in `block_on`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Task {
+    Spawned(tokio::task::Id),
+    Thread(ThreadId),
+}
+
+impl Task {
+    fn current() -> Task {
+        tokio::task::try_id().map_or_else(|| Task::Thread(std::thread::current().id()), Task::Spawned)
+    }
+}
 
 /// A send that has a place in the queue, as of its last poll.
 struct Waiter {
     /// The partition that the record names, if any.
     partition: Option<PartitionIndex>,
+    task: Task,
     waker: Waker,
-    /// When a later send probed this one by waking it. The next poll resets it to `None`.
-    probed_at: Option<Instant>,
+    /// Set when another send probes this one by waking it. The next poll resets it to `None`.
+    probe: Option<Probe>,
+}
+
+#[derive(Clone, Copy)]
+struct Probe {
+    /// Orders the probes of a queue, also those of one instant.
+    number: u64,
+    /// From when on the send counts as unpolled, if it leaves this probe unanswered.
+    unpolled_from: Instant,
 }
 
 impl Waiter {
-    /// Whether the send had left a probe unanswered for [`UNPOLLED_AFTER`] at `moment`.
+    /// Wakes the send, unless it has an unanswered probe, and returns its probe.
+    fn probe(&mut self, new: Probe) -> Probe {
+        *self.probe.get_or_insert_with(|| {
+            self.waker.wake_by_ref();
+            new
+        })
+    }
+
+    /// Whether the send has not run since the probe with this number was made.
+    fn has_ignored(&self, number: u64) -> bool {
+        self.probe.is_some_and(|probe| probe.number <= number)
+    }
+
     fn is_unpolled_at(&self, moment: Instant) -> bool {
-        self.probed_at.is_some_and(|probed_at| probed_at + UNPOLLED_AFTER <= moment)
+        self.probe.is_some_and(|probe| probe.unpolled_from <= moment)
     }
 }
 
@@ -68,6 +109,10 @@ struct State {
     last_number: u64,
     /// When a send last overtook one that was not polled.
     last_overtaken_at: Option<Instant>,
+    /// The tasks whose sends were overtaken, the latest last.
+    overtaken_tasks: VecDeque<Task>,
+    /// The number of the newest probe.
+    last_probe: u64,
     /// The places of each topic that has any, by number.
     topics: BTreeMap<Arc<str>, Waiters>,
 }
@@ -103,9 +148,30 @@ impl SendQueue {
             .is_some_and(|overtaken_at| overtaken_at.elapsed() < OVERTAKING_REMEMBERED_FOR)
     }
 
+    fn new_probe(&self) -> Probe {
+        let mut state = self.state();
+        state.last_probe += 1;
+        Probe { number: state.last_probe, unpolled_from: Instant::now() + UNPOLLED_AFTER }
+    }
+
+    fn remember_overtaken(&self, task: Task) {
+        let mut state = self.state();
+        state.last_overtaken_at = Some(Instant::now());
+        state.overtaken_tasks.retain(|other| *other != task);
+        if state.overtaken_tasks.len() == REMEMBERED_TASKS {
+            state.overtaken_tasks.pop_front();
+        }
+        state.overtaken_tasks.push_back(task);
+    }
+
     /// Takes the last place in the queue of the record's topic.
     pub(super) fn join<'a>(&'a self, record: &'a Record) -> Place<'a> {
-        let waiter = Waiter { partition: record.partition, waker: Waker::noop().clone(), probed_at: None };
+        let waiter = Waiter {
+            partition: record.partition,
+            task: Task::current(),
+            waker: Waker::noop().clone(),
+            probe: None,
+        };
         let mut state = self.state();
         state.last_number += 1;
         let number = state.last_number;
@@ -124,7 +190,7 @@ pub(super) struct Place<'a> {
 
 impl Place<'_> {
     /// Runs `waiting`, which is everything that the send waits for. Each poll stores the current waker and
-    /// clears `probed_at`, which shows later sends that this one is still polled.
+    /// clears the probe, which shows later sends that this one is still polled.
     pub(super) async fn track_polls<T>(&self, waiting: impl Future<Output = T>) -> T {
         let mut waiting = pin!(waiting);
         std::future::poll_fn(|context| {
@@ -133,7 +199,8 @@ impl Place<'_> {
             let waiter =
                 waiters.and_then(|waiters| waiters.get_mut(&self.number)).expect("it has this place");
             waiter.waker.clone_from(context.waker());
-            waiter.probed_at = None;
+            waiter.task = Task::current();
+            waiter.probe = None;
             drop(state);
 
             waiting.as_mut().poll(context)
@@ -144,6 +211,12 @@ impl Place<'_> {
     /// Waits until no earlier send blocks this one. It needs no deadline, because earlier sends time out
     /// before this one would. It must run inside [`Place::track_polls`], which stores the waker.
     pub(super) async fn wait_for_turn(&self) {
+        let task = Task::current();
+        let was_overtaken = self.queue.state().overtaken_tasks.contains(&task);
+        if was_overtaken && !self.is_first() {
+            self.find_unpolled_of(task).await;
+        }
+
         let mut probe_interval = FIRST_PROBE_INTERVAL;
         while !self.is_first() {
             let unblocked = std::future::poll_fn(|_| {
@@ -158,15 +231,51 @@ impl Place<'_> {
         }
     }
 
-    /// Yields once, and returns whether the earlier sends are still unpolled. They may belong to the same
-    /// task as this one and already be woken, with the task about to poll them next.
+    /// Marks the other sends of this task as unpolled at once, if the task polls this one without them. It
+    /// tries the oldest alone first, so that a stream that is being polled does not wake all its sends for each.
+    async fn find_unpolled_of(&self, task: Task) {
+        let is_other =
+            |(number, waiter): &(&u64, &mut Waiter)| **number != self.number && waiter.task == task;
+        for count in [1, usize::MAX] {
+            let probe = self.queue.new_probe();
+            self.with_waiters(|waiters| {
+                waiters.filter(is_other).take(count).for_each(|(_, waiter)| _ = waiter.probe(probe));
+            });
+            yield_in_order().await;
+            let is_ignored = self.with_waiters(|waiters| {
+                waiters.filter(is_other).take(count).all(|(_, waiter)| waiter.has_ignored(probe.number))
+            });
+            if !is_ignored {
+                return;
+            }
+        }
+
+        let now = Instant::now();
+        self.with_waiters(|waiters| {
+            let probes = waiters.filter(is_other).filter_map(|(_, waiter)| waiter.probe.as_mut());
+            probes.for_each(|probe| probe.unpolled_from = now.min(probe.unpolled_from));
+        });
+        // A send of another task may wait for nothing else.
+        self.wake_next();
+    }
+
+    /// Yields once, and returns whether the earlier sends, which were unpolled, still have not run. They may
+    /// belong to the same task as this one and already be woken, with the task about to poll them next.
     async fn may_overtake(&self) -> bool {
-        let checked_at = Instant::now();
+        let last_probe = self.queue.state().last_probe;
         yield_in_order().await;
 
-        let may_overtake = self.are_all_earlier_unpolled_at(checked_at);
+        let mut tasks = Vec::new();
+        let may_overtake = self.with_waiters(|waiters| {
+            waiters.take_while(|(number, _)| **number < self.number).all(|(_, waiter)| {
+                if !tasks.contains(&waiter.task) && tasks.len() < REMEMBERED_TASKS {
+                    tasks.push(waiter.task);
+                }
+                waiter.has_ignored(last_probe)
+            })
+        });
         if may_overtake {
-            self.queue.state().last_overtaken_at = Some(Instant::now());
+            tasks.into_iter().for_each(|task| self.queue.remember_overtaken(task));
         }
         may_overtake
     }
@@ -186,20 +295,25 @@ impl Place<'_> {
 
     /// Wakes the earlier sends that have no unanswered probe, to find out whether they are still polled.
     fn probe_earlier(&self) {
-        let now = Instant::now();
+        let new = self.queue.new_probe();
         self.with_waiters(|waiters| {
             for (index, (_, waiter)) in waiters.take_while(|(number, _)| **number < self.number).enumerate() {
-                let probed_at = *waiter.probed_at.get_or_insert_with(|| {
-                    waiter.waker.wake_by_ref();
-                    now
-                });
+                let age = new.unpolled_from - waiter.probe(new).unpolled_from;
 
                 // If the first send's probe is new, it may still be polled, and then the others are merely
                 // waiting for it. Probe them only once the first has left its probe unanswered.
-                if index == 0 && now < probed_at + FIRST_PROBE_INTERVAL {
+                if index == 0 && age < FIRST_PROBE_INTERVAL {
                     break;
                 }
             }
+        });
+    }
+
+    /// Wakes the oldest send. Those with an unanswered probe are skipped, because they are woken already.
+    fn wake_next(&self) {
+        self.with_waiters(|mut waiters| {
+            let next = (&mut waiters).find(|(_, waiter)| waiter.probe.is_none());
+            next.map(|(_, waiter)| waiter.waker.wake_by_ref())
         });
     }
 
@@ -226,12 +340,7 @@ impl Drop for Place<'_> {
         }
         self.queue.length.fetch_sub(1, Ordering::Release);
         drop(state);
-
-        // Wake the next send. Those with an unanswered probe are skipped, because they are woken already.
-        self.with_waiters(|mut waiters| {
-            let next = (&mut waiters).find(|(_, waiter)| waiter.probed_at.is_none());
-            next.map(|(_, waiter)| waiter.waker.wake_by_ref())
-        });
+        self.wake_next();
     }
 }
 

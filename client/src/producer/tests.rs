@@ -109,6 +109,7 @@ async fn without_idempotence_order_survives_refusals() {
 #[tokio::test(start_paused = true)]
 async fn a_timeout_reports_the_last_broker_error() {
     let broker = Scripted::start(1).await;
+    broker.model().in_sync = 1;
     broker.script(ApiKey::Produce, 1..1000, Action::Refuse(19));
     // Expire during the first backoff. An in-flight attempt would make the result `Maybe`.
     let settings =

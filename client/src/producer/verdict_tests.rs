@@ -41,6 +41,63 @@ async fn a_changed_min_isr_is_noticed_while_idle_and_right_after_a_repair() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_isr_makes_an_idle_producer_watch_the_minimum_until_it_recovers() {
+    let broker = Scripted::start(3).await;
+    let client = broker.client(&[REQUIRE_TWO]);
+    let producer = client.producer();
+    producer.send_and_wait(record()).await.expect("stored");
+    let lookups_within = async |seconds| {
+        let before = broker.calls(ApiKey::DescribeConfigs);
+        client.refresh();
+        sleep(Duration::from_secs(seconds)).await;
+        broker.calls(ApiKey::DescribeConfigs) - before
+    };
+    assert_eq!(lookups_within(10).await, 0);
+
+    broker.model().in_sync = 2;
+    assert_eq!(lookups_within(10).await, 1);
+    broker.model().in_sync = 1;
+    assert!((8..=11).contains(&lookups_within(60).await));
+    broker.model().in_sync = 3;
+    assert!(lookups_within(60).await <= 1);
+
+    broker.model().in_sync = 1;
+    lookups_within(1).await;
+    broker.model().min_insync_replicas = 1;
+    sleep(Duration::from_secs(3)).await;
+    let error = producer.send_and_wait(record()).await.expect_err("too weak");
+    assert!(matches!(error.failure(), SendFailure::Enqueue(EnqueueError::PromiseTooWeak { .. })), "{error}");
+    assert!(!error.is_record_at_fault());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_record_that_is_refused_for_itself_is_at_fault() {
+    for (code, records, is_at_fault) in [
+        (ErrorCode::MessageTooLarge, 1, true),
+        (ErrorCode::InvalidTimestamp, 1, true),
+        (ErrorCode::InvalidRecord, 1, true),
+        // The broker does not say which of them is invalid.
+        (ErrorCode::InvalidRecord, 2, false),
+        (ErrorCode::TopicAuthorizationFailed, 1, false),
+        (ErrorCode::NotEnoughReplicas, 1, false),
+    ] {
+        let broker = Scripted::start(1).await;
+        broker.script(ApiKey::Produce, [1], Action::Refuse(code.code()));
+        let producer = broker.client(&[("retries", "0"), ("linger.ms", "50")]).producer();
+        for result in join_all((0..records).map(|_| producer.send_and_wait(record()))).await {
+            assert_eq!(result.expect_err("refused").is_record_at_fault(), is_at_fault, "{code} {records}");
+        }
+    }
+
+    let broker = Scripted::start(1).await;
+    let producer = broker.client(&[("max.request.size", "500")]).producer();
+    for record in [record(), Record::to(TOPIC).partition(9), Record::to("bad name")] {
+        let error = producer.send_and_wait(record).await.expect_err("refused");
+        assert!(error.is_record_at_fault(), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_expired_min_isr_accepts_no_write() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::DescribeConfigs, 2..1000, Action::Close);

@@ -232,6 +232,7 @@ fn build_request(
         acks: rules.acks.code(),
         timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
         topic_data,
+        required_isr: i16::try_from(rules.required_isr).unwrap_or(i16::MAX),
     })
 }
 

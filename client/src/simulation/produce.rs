@@ -66,7 +66,8 @@ impl World {
 
         let batch = batch_of(data);
         let waits_for_isr = request.acks == ACKS_ALL;
-        if waits_for_isr && replication.in_sync < replication.effective_min_isr() {
+        let needed = replication.effective_min_isr().max(self.contract.required_isr(request));
+        if waits_for_isr && replication.in_sync < needed {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         if name == COMPACTED && !records_without_key(batch).is_empty() {
@@ -84,13 +85,14 @@ impl World {
         self.enter_appended(&name, index, old_end);
 
         if waits_for_isr && replication.is_stalled {
-            let may_shrink = replication.effective_min_isr() == replication.in_sync && chance(20);
+            let may_shrink = needed == replication.in_sync && chance(20);
             return Err(if may_shrink {
                 ErrorCode::NotEnoughReplicasAfterAppend
             } else {
                 ErrorCode::RequestTimedOut
             });
         }
+        self.enter_acknowledged(replication.in_sync);
         Ok(base_offset)
     }
 }

@@ -134,22 +134,43 @@ fn sends_that_are_not_polled_do_not_block_their_topic_and_keep_their_order() {
     });
 }
 
+/// Sends the ids to one partition, and after each a marker to another.
+async fn send_with_markers(
+    producer: crate::Producer,
+    partition: i32,
+    marker_partition: i32,
+    pause: Duration,
+) {
+    let sends = futures::stream::iter(0..500).map(|id| producer.send(record(id).partition(partition)));
+    let mut sends = sends.buffered(100).enumerate();
+    while let Some((index, sent)) = sends.next().await {
+        drop(sent.expect("buffered"));
+        drop(producer.send(record(index as u64).partition(marker_partition)).await.expect("buffered"));
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+    }
+}
+
 #[test]
-fn a_loop_that_leaves_its_sends_unpolled_does_not_crawl() {
-    run(async |sim| {
-        sim.lock().add_partition(OUTPUTS[0]);
+fn a_loop_that_leaves_its_sends_unpolled_pays_for_overtaking_once() {
+    super::run_seeds(async |sim| {
+        (0..3).for_each(|_| sim.lock().add_partition(OUTPUTS[0]));
         let producer = client("writer", &[]).producer();
+        let pause = pick(&[Duration::ZERO, Duration::ZERO, 3 * SECOND]);
         let started = Instant::now();
-        let mut sends =
-            futures::stream::iter(0..2000).map(|id| producer.send(record(id))).buffered(100).enumerate();
-        while let Some((index, sent)) = sends.next().await {
-            drop(sent.expect("buffered"));
-            drop(producer.send(record(index as u64).partition(1)).await.expect("buffered"));
+        let other = chance(50).then(|| tokio::spawn(send_with_markers(producer.clone(), 2, 3, pause)));
+        send_with_markers(producer.clone(), 0, 1, pause).await;
+        if let Some(other) = other {
+            other.await.expect("no panic");
+            producer.flush().await;
+            assert_eq!(sim.lock().partitions(OUTPUTS[0])[2].ids, Vec::from_iter(0..500));
+        } else {
+            producer.flush().await;
         }
 
-        producer.flush().await;
-        assert_eq!(sim.lock().partitions(OUTPUTS[0])[0].ids, Vec::from_iter(0..2000));
-        assert!(started.elapsed() < SECOND, "{:?}", started.elapsed());
+        assert_eq!(sim.lock().partitions(OUTPUTS[0])[0].ids, Vec::from_iter(0..500));
+        assert!(started.elapsed() < 500 * pause + 2 * SECOND, "{:?}", started.elapsed());
     });
 }
 

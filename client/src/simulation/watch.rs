@@ -1,4 +1,5 @@
-//! tokio's `watch`, but it wakes its receivers in a fixed order. tokio spreads them over several lists at random.
+//! tokio's `watch`, which spreads its receivers over several lists at random, and wakes them list by list. Here the
+//! seed chooses the lists.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -14,12 +15,21 @@ pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     (sender, receiver)
 }
 
+/// As many as tokio has.
+const LISTS: usize = 8;
+
 #[derive(Debug, Default)]
-struct Changes(Arc<Notify>);
+struct Changes(Arc<[Notify; LISTS]>);
+
+impl Changes {
+    fn notify(&self) {
+        self.0.iter().for_each(Notify::notify_waiters);
+    }
+}
 
 impl Drop for Changes {
     fn drop(&mut self) {
-        self.0.notify_waiters();
+        self.notify();
     }
 }
 
@@ -46,14 +56,14 @@ impl<T> Sender<T> {
     pub(crate) fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let is_modified = self.inner.send_if_modified(modify);
         if is_modified {
-            self.changes.0.notify_waiters();
+            self.changes.notify();
         }
         is_modified
     }
 
     pub(crate) fn send_modify(&self, modify: impl FnOnce(&mut T)) {
         self.inner.send_modify(modify);
-        self.changes.0.notify_waiters();
+        self.changes.notify();
     }
 
     pub(crate) fn send_replace(&self, value: T) {
@@ -64,7 +74,7 @@ impl<T> Sender<T> {
 #[derive(Debug)]
 pub(crate) struct Receiver<T> {
     inner: watch::Receiver<T>,
-    changes: Arc<Notify>,
+    changes: Arc<[Notify; LISTS]>,
 }
 
 impl<T> Deref for Receiver<T> {
@@ -86,7 +96,7 @@ impl<T> Receiver<T> {
 
     pub(crate) async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            let change = self.changes.notified();
+            let change = self.changes[fastrand::usize(..LISTS)].notified();
             if let Some(result) = unconstrained(self.inner.changed()).now_or_never() {
                 return result;
             }

@@ -68,7 +68,7 @@ fn fault(kind: FaultKind, peer: &str, action: Action, delay_ms: u64) -> FaultSpe
 }
 
 async fn isr(client: &Client) -> Vec<i32> {
-    let topics = client.admin().describe_topics(&[TOPIC.to_owned()]).await.expect("described");
+    let topics = client.admin().describe_topics([TOPIC]).await.expect("described");
     let partition = topics[0].partitions.values().next().expect("partition 0");
     // Members are listed in the order in which they joined.
     let mut isr: Vec<i32> = partition.isr.iter().map(|id| id.0).collect();

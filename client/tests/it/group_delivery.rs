@@ -76,7 +76,7 @@ async fn the_offsets_of_a_deleted_topic_are_not_committed_for_its_successor() {
         all_records(&mut consumer).await;
         consumer.group().positions().pause(f.name, 0);
 
-        f.client.admin().delete_topics(&[f.name.to_owned()]).await.expect("deleted");
+        f.client.admin().delete_topics([f.name]).await.expect("deleted");
         until(async || f.client.view().topic(f.name).is_none()).await;
         f.create_topic().await;
         f.fill(0, 5, 1).await;
@@ -161,7 +161,7 @@ async fn a_recreated_topic_is_read_from_its_start() {
         all_records(&mut consumer).await;
         consumer.positions().pause(f.name, 0);
 
-        f.client.admin().delete_topics(&[f.name.to_owned()]).await.expect("deleted");
+        f.client.admin().delete_topics([f.name]).await.expect("deleted");
         until(async || client.view().topic(f.name).is_none()).await;
         f.create_topic().await;
         f.fill(0, 5, 1).await;

@@ -253,7 +253,7 @@ impl Application {
     async fn meet_unsupported_batch(&mut self) {
         let admin = self.fixture.client.admin();
         until(async || {
-            let topics = admin.describe_topics(&[self.fixture.name.to_owned()]).await.expect("described");
+            let topics = admin.describe_topics([self.fixture.name]).await.expect("described");
             topics[0].partitions.values().all(|partition| partition.isr.len() == 3)
         })
         .await;

@@ -51,7 +51,7 @@ async fn a_topic_that_is_recreated_with_one_replica_gets_no_record() {
         producer.send_and_wait(Record::to(topic)).await.expect("stored");
 
         let admin = builder.clone().build().expect("valid").admin();
-        admin.delete_topics(&[topic.to_owned()]).await.expect("a response").remove(0).1.expect("deleted");
+        admin.delete_topics([topic]).await.expect("a response").remove(0).1.expect("deleted");
         create(&builder, topic, 1, MIN_ISR_2).await;
 
         for result in join_all((0..50).map(|_| producer.send_and_wait(Record::to(topic)))).await {

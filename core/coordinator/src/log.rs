@@ -222,7 +222,11 @@ impl Append {
             Content::Records(batch) => {
                 let received = Batch::<Received>::from_client(batch);
                 let batch = received.and_then(|batch| batch.check(&RULES, now.wall));
-                replica.produce_as_coordinator(now, Produce { batch, acks, ticket, deadline }, out)
+                replica.produce_as_coordinator(
+                    now,
+                    Produce { batch, acks, required_isr: 0, ticket, deadline },
+                    out,
+                )
             }
             Content::Marker(marker, v2) => {
                 replica.write_marker(now, WriteMarker { marker, v2, acks, ticket, deadline }, out)?
@@ -230,7 +234,7 @@ impl Append {
         };
 
         match produced {
-            Produced::Done(_) | Produced::Waiting(_) => Ok(()),
+            Produced::Done(_) | Produced::Waiting(_) | Produced::TooFewCopies(_) => Ok(()),
             Produced::Refused(refusal) => Err(ShardError::Append(Box::new(refusal))),
         }
     }

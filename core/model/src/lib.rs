@@ -25,6 +25,7 @@ mod spare_capacity;
 mod steady_clock;
 pub mod text;
 mod time;
+pub mod topic;
 mod trace;
 
 pub use error_code::ErrorCode;

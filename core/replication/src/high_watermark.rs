@@ -105,9 +105,13 @@ impl Leader {
 
         // Kafka checks this too. It cannot fail while the high watermark stands still below the minimum.
         let enough_replicas = self.isr.maximal_len() >= replica.effective_min_isr();
-        let outcome = if enough_replicas { ProduceDone::Committed } else { ProduceDone::TooFewAfterAppend };
-        for (ticket, written) in self.purgatory.take_below(high_watermark) {
-            out.push(Effect::Produced { ticket, done: outcome(written) });
+        while let Some((ticket, written, required_isr)) = self.purgatory.pop_below(high_watermark) {
+            let done = if enough_replicas && self.has_required_copies(written, required_isr) {
+                ProduceDone::Committed(written)
+            } else {
+                ProduceDone::TooFewAfterAppend(written)
+            };
+            out.push(Effect::Produced { ticket, done });
         }
         self.wake_streams(out);
         replica.wake_consumers_below_high_watermark(out);

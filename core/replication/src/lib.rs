@@ -82,6 +82,7 @@ mod read;
 mod reason;
 mod replica;
 mod replica_selector;
+mod required_isr;
 mod role_change;
 mod seeded;
 mod served;

@@ -91,6 +91,9 @@ pub enum Produced {
     /// Appended and waiting for the high watermark or a sync. [`Effect::Produced`](crate::Effect::Produced)
     /// completes it.
     Waiting(Written),
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND (20): the batch is committed already, but on fewer in-sync replicas
+    /// than its producer requires.
+    TooFewCopies(Written),
     /// Nothing was written.
     Refused(ProduceRefusal),
 }
@@ -146,10 +149,13 @@ impl fmt::Display for ProduceRefusal {
 pub struct TooFewReplicas {
     /// The committed ISR.
     pub isr: Vec<BrokerId>,
-    /// The effective `min.insync.replicas`.
+    /// The effective `min.insync.replicas`, or the producer's requirement if that is higher.
     pub needed: usize,
     /// `min.insync.replicas` as configured.
     pub configured: usize,
+    /// Whether `needed` is the producer's `require.min.insync.replicas`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub required_by_producer: bool,
     /// The replicas outside the ISR.
     pub missing: Vec<LaggingReplica>,
 }
@@ -157,15 +163,14 @@ pub struct TooFewReplicas {
 impl fmt::Display for TooFewReplicas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let members: Vec<String> = self.isr.iter().map(ToString::to_string).collect();
-        write!(
-            f,
-            "The in-sync replicas are [{}] (ISR size {}), but acks=all requires {} (min.insync.replicas is \
-             {}).",
-            members.join(", "),
-            self.isr.len(),
-            self.needed,
-            self.configured
-        )?;
+        let TooFewReplicas { needed, configured, .. } = self;
+        write!(f, "The in-sync replicas are [{}] (ISR size {}), but ", members.join(", "), self.isr.len())?;
+        if self.required_by_producer {
+            write!(f, "the producer has require.min.insync.replicas={needed}")?;
+        } else {
+            write!(f, "acks=all requires {needed}")?;
+        }
+        write!(f, " (min.insync.replicas is {configured}).")?;
 
         if !self.missing.is_empty() {
             write!(f, " Missing: {}.", LaggingReplicas(&self.missing))?;
@@ -186,8 +191,8 @@ pub enum ProduceDone {
     ExpiredEarly(Written),
     /// NOT_LEADER_OR_FOLLOWER (6): another broker leads, or may have led in between.
     LeadershipLost(Written),
-    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND (20): the high watermark has passed the batch, but the ISR is now too
-    /// small.
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND (20): the high watermark has passed the batch, but the ISR is now
+    /// smaller than the topic or the producer requires.
     TooFewAfterAppend(Written),
     /// KAFKA_STORAGE_ERROR (56): the log failed.
     Offline(Written),
@@ -233,7 +238,7 @@ impl fmt::Display for ProduceDone {
             }
             ProduceDone::LeadershipLost(_) => "were not committed before this broker lost its leadership",
             ProduceDone::TooFewAfterAppend(_) => {
-                "are committed, but the ISR fell below min.insync.replicas after the append"
+                "are committed, but the ISR fell below the required size after the append"
             }
             ProduceDone::Offline(_) => "were not committed before the log failed",
             ProduceDone::Deleted(_) => "were deleted with the partition",

@@ -18,16 +18,14 @@ use minikafka_storage::{LogError, ProducerVerdict};
 use crate::effect::Effect;
 use crate::leader::Leader;
 use crate::outcome::{Acks, ProduceRefusal, Produced, TransactionRefusal, Written};
-use crate::produce::{ClientWrite, Produce};
+use crate::produce::{ClientWrite, Produce, Terms};
 use crate::replica::Replica;
 use crate::state::ReplicaState;
 
 /// What is needed to respond to a write once its batch is in the log.
 struct PendingResponse {
     written: Written,
-    acks: Acks,
-    ticket: Ticket,
-    deadline: Mono,
+    terms: Terms,
     is_early: bool,
 }
 
@@ -51,7 +49,7 @@ impl Replica {
         let Some((leader, replica)) = self.as_leader() else { return false };
         let Ok(batch) = &write.batch else { return false };
 
-        leader.is_writable(replica, write.acks)
+        leader.is_writable(replica, write)
             && batch.header().size <= replica.log.config().segment_bytes as usize
             && !matches!(replica.log.producers().validate(batch.header()), ProducerVerdict::Refuse(_))
             && self.check_batch(batch.header(), *guard).is_ok()
@@ -90,6 +88,7 @@ impl Replica {
         now: Mono,
         leader_since: LeaderEpoch,
         written: Written,
+        required_isr: usize,
         ticket: Ticket,
         deadline: Mono,
     ) -> Option<Produced> {
@@ -100,7 +99,8 @@ impl Replica {
         }
 
         let deadline = if leader.is_under_min_isr(&online.state) { now } else { deadline };
-        Some(leader.acknowledge_or_delay(&online.state, now, written, Acks::All, ticket, deadline))
+        let terms = Terms { acks: Acks::All, required_isr, ticket, deadline };
+        Some(leader.acknowledge_or_delay(&online.state, now, written, terms))
     }
 
     /// Whether there are several writes, and they can share one disk write.
@@ -133,12 +133,12 @@ impl Replica {
 }
 
 impl Leader {
-    /// Whether this leader expects to take a write with these `acks`, whatever its batch holds.
-    fn is_writable(&self, replica: &ReplicaState, acks: Acks) -> bool {
+    /// Whether this leader expects to take a write, whatever its batch holds.
+    fn is_writable(&self, replica: &ReplicaState, write: &Produce) -> bool {
         self.accepts_writes
             && self.disk_full.is_none()
             && !replica.is_read_only()
-            && !(acks == Acks::All && self.is_under_min_isr(replica))
+            && !(write.acks == Acks::All && self.is_isr_too_small(replica, write.required_isr))
     }
 
     /// Whether the writes can share one disk write: none would be refused or be a duplicate, no transaction
@@ -149,8 +149,7 @@ impl Leader {
         let headers = || writes().filter_map(|write| write.batch.as_ref().ok()).map(|batch| batch.header());
         let Some(first) = headers().next() else { return false };
 
-        let all_are_writable =
-            writes().all(|write| write.batch.is_ok() && self.is_writable(replica, write.acks));
+        let all_are_writable = writes().all(|write| write.batch.is_ok() && self.is_writable(replica, write));
         if !all_are_writable {
             return false;
         }
@@ -195,25 +194,25 @@ impl Leader {
         let mut responses = Vec::with_capacity(writes.len());
         let mut next_offset = replica.log.end_offset();
         for ClientWrite { produce, is_early, .. } in writes {
-            let Produce { batch, acks, ticket, deadline } = produce;
-            let (batch, written) = replica.assign(now, batch.expect("every batch is valid"), next_offset);
+            let terms = produce.terms();
+            let (batch, written) =
+                replica.assign(now, produce.batch.expect("every batch is valid"), next_offset);
             next_offset = batch.header().next_offset();
             batches.push(batch);
-            responses.push(PendingResponse { written, acks, ticket, deadline, is_early });
+            responses.push(PendingResponse { written, terms, is_early });
         }
 
         if let Err(refusal) = self.append_to_log(replica, now, &batches, out)? {
             return Ok(Err(refusal));
         }
 
-        let results =
-            responses.into_iter().map(|PendingResponse { written, acks, ticket, deadline, is_early }| {
-                let produced = self.acknowledge_or_delay(replica, now.mono, written, acks, ticket, deadline);
-                if is_early {
-                    self.purgatory.mark_early(ticket, written.last_offset);
-                }
-                produced
-            });
+        let results = responses.into_iter().map(|PendingResponse { written, terms, is_early }| {
+            let produced = self.acknowledge_or_delay(replica, now.mono, written, terms);
+            if is_early {
+                self.purgatory.mark_early(terms.ticket, written.last_offset);
+            }
+            produced
+        });
         Ok(Ok(results.collect()))
     }
 }

@@ -88,7 +88,8 @@ impl Write {
         let batch =
             Batch::from_client(bytes.into()).and_then(|it| it.check(&CheckRules::default(), NOW.wall));
         let acks = if let Write::Plain(acks) = self { acks } else { Acks::All };
-        let produce = Produce { batch, acks, ticket: Ticket(ticket as u64), deadline: Mono(1) };
+        let produce =
+            Produce { batch, acks, required_isr: 0, ticket: Ticket(ticket as u64), deadline: Mono(1) };
         ClientWrite { produce, guard: None, is_early: false }
     }
 }
@@ -230,10 +231,38 @@ fn a_write_resumes_only_in_its_leadership_and_waits_only_with_enough_replicas() 
         let (mut replica, _) = leader(isr);
         let produced = replica.produce(NOW, &mut in_turn(&[Write::Plain(Acks::Leader)]), &mut Vec::new());
         let [Ok(Produced::Done(written))] = produced[..] else { panic!("{produced:?}") };
-        let resumed = replica.resume_write(NOW.mono, LeaderEpoch(leader_since), written, Ticket(1), deadline);
+        let resumed =
+            replica.resume_write(NOW.mono, LeaderEpoch(leader_since), written, 0, Ticket(1), deadline);
         assert_eq!(resumed, wake.map(|_| Produced::Waiting(written)));
         assert_eq!(replica.as_leader().unwrap().0.purgatory.next_deadline(), wake);
     }
+}
+
+#[test]
+fn a_resumed_write_that_is_committed_succeeds_only_with_the_copies_that_it_requires() {
+    let (mut replica, _) = leader(&[1, 2]);
+    let produced = replica.produce(NOW, &mut in_turn(&[Write::Plain(Acks::Leader)]), &mut Vec::new());
+    let [Ok(Produced::Done(written))] = produced[..] else { panic!("{produced:?}") };
+    replica.online_mut().unwrap().state.high_watermark = Offset(1);
+    let resume = |replica: &mut Replica, required| {
+        replica.resume_write(NOW.mono, LeaderEpoch(0), written, required, Ticket(1), NOW.mono)
+    };
+    assert_eq!(resume(&mut replica, 2), Some(Produced::Done(written)));
+    assert_eq!(resume(&mut replica, 3), Some(Produced::TooFewCopies(written)));
+
+    // The follower reports that it has lost the record.
+    let followers = &mut replica.online_mut().unwrap().role.as_leader_mut().unwrap().followers;
+    followers.get_mut(&BrokerId(2)).unwrap().acknowledged = Some(Offset(0));
+    assert_eq!(resume(&mut replica, 2), Some(Produced::TooFewCopies(written)));
+}
+
+#[test]
+fn early_writes_that_require_more_replicas_are_held() {
+    let (mut replica, _) = leader(&[1, 2]);
+    let mut writes = early(&[Write::Plain(Acks::All); 2]);
+    writes.iter_mut().for_each(|write| write.produce.required_isr = 3);
+    assert_eq!(replica.produce(NOW, &mut writes, &mut Vec::new()), []);
+    assert_eq!((writes.len(), replica.bounds().unwrap().log_end), (2, Offset(0)));
 }
 
 #[test]

@@ -33,10 +33,28 @@ pub struct Produce {
     pub batch: Result<Batch<Checked>, BatchRefusal>,
     /// The required acknowledgements.
     pub acks: Acks,
+    /// With acks=all, how many in-sync replicas the producer requires, or 0 (`required_isr.rs`).
+    pub required_isr: usize,
     /// Identifies the request if it has to wait.
     pub ticket: Ticket,
     /// When an acks=all write fails with REQUEST_TIMED_OUT.
     pub deadline: Mono,
+}
+
+impl Produce {
+    pub(crate) fn terms(&self) -> Terms {
+        let Produce { acks, required_isr, ticket, deadline, .. } = *self;
+        Terms { acks, required_isr, ticket, deadline }
+    }
+}
+
+/// The fields of a [`Produce`] that decide its response once the batch is in the log.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) acks: Acks,
+    pub(crate) required_isr: usize,
+    pub(crate) ticket: Ticket,
+    pub(crate) deadline: Mono,
 }
 
 /// A batch from a client's Produce request.
@@ -112,7 +130,7 @@ impl Replica {
     ) -> Produced {
         let produced = self.run(out, |role, replica, out| {
             let refusal = match role.as_leader_mut() {
-                Some(leader) => match leader.check_writable(replica, now.mono, produce.acks, out) {
+                Some(leader) => match leader.check_writable(replica, now.mono, &produce, out) {
                     Ok(()) => return leader.append_records(replica, now, produce, origin, out),
                     Err(refusal) => refusal,
                 },
@@ -168,7 +186,7 @@ impl ReplicaState {
 
 impl Leader {
     /// Checks that this leader can take a write: its log is writable, its epoch is on disk and, for
-    /// `acks=all`, the ISR has at least `min.insync.replicas` members.
+    /// `acks=all`, the ISR has at least `min.insync.replicas` members, and as many as the producer requires.
     ///
     /// "All" means the ISR, which can shrink to the leader alone. Without a minimum, one lost disk would then
     /// lose acknowledged records.
@@ -179,7 +197,7 @@ impl Leader {
         &mut self,
         replica: &ReplicaState,
         now: Mono,
-        acks: Acks,
+        &Produce { acks, required_isr, .. }: &Produce,
         out: &mut Vec<Effect>,
     ) -> Result<(), ProduceRefusal> {
         if replica.is_read_only() {
@@ -194,8 +212,8 @@ impl Leader {
             });
         }
 
-        if acks == Acks::All && self.is_under_min_isr(replica) {
-            let details = self.describe_small_isr(replica, now);
+        if acks == Acks::All && self.is_isr_too_small(replica, required_isr) {
+            let details = self.describe_small_isr(replica, now, required_isr);
 
             // One event per partition epoch, so that retries do not flood the event log.
             let partition_epoch = self.isr.partition_epoch();
@@ -224,6 +242,7 @@ impl Leader {
         out: &mut Vec<Effect>,
     ) -> Result<Produced, LogError> {
         let refuse = |refusal| Ok(Produced::Refused(refusal));
+        let terms = produce.terms();
         let batch = match produce.batch {
             Ok(batch) => batch,
             Err(invalid) => return refuse(ProduceRefusal::Batch(invalid)),
@@ -266,14 +285,7 @@ impl Leader {
             // whatever the `acks` are. The write is therefore timed to detect such followers (`straggler/`).
             self.watch_write(replica, now.mono, written.last_offset);
         }
-        Ok(self.acknowledge_or_delay(
-            replica,
-            now.mono,
-            written,
-            produce.acks,
-            produce.ticket,
-            produce.deadline,
-        ))
+        Ok(self.acknowledge_or_delay(replica, now.mono, written, terms))
     }
 
     /// Appends batches that fit one segment and wakes the followers. A full disk refuses all of them.
@@ -328,16 +340,17 @@ impl Leader {
         replica: &ReplicaState,
         now: Mono,
         written: Written,
-        acks: Acks,
-        ticket: Ticket,
-        deadline: Mono,
+        Terms { acks, required_isr, ticket, deadline }: Terms,
     ) -> Produced {
         let is_committed = written.last_offset < replica.high_watermark;
         seeded_bug!(replica.config, AckOnAppend => let is_committed = true);
         match acks {
             Acks::All if !is_committed => {
-                self.purgatory.await_commit(ticket, written, deadline);
+                self.purgatory.await_commit(ticket, written, deadline, required_isr);
                 self.watch_write(replica, now, written.last_offset);
+            }
+            Acks::All if !self.has_required_copies(written, required_isr) => {
+                return Produced::TooFewCopies(written);
             }
             // `flush.messages` requires a sync before this write is acknowledged.
             Acks::Leader if written.last_offset >= replica.flushed_end() => {
@@ -367,12 +380,13 @@ impl Leader {
     }
 
     /// The details of a NOT_ENOUGH_REPLICAS error: who is in the ISR, and how far behind the others are.
-    fn describe_small_isr(&self, replica: &ReplicaState, now: Mono) -> TooFewReplicas {
+    fn describe_small_isr(&self, replica: &ReplicaState, now: Mono, required_isr: usize) -> TooFewReplicas {
         let outside = self.followers.iter().filter(|(id, _)| !self.isr.committed().contains(id));
         TooFewReplicas {
             isr: self.isr.committed().iter().copied().collect(),
-            needed: replica.effective_min_isr(),
+            needed: replica.effective_min_isr().max(required_isr),
             configured: replica.config.min_insync_replicas,
+            required_by_producer: required_isr > replica.effective_min_isr(),
             missing: outside.map(|(id, progress)| LaggingReplica::of(*id, progress, now)).collect(),
         }
     }

@@ -12,6 +12,8 @@ struct WaitingWrite {
     ticket: Ticket,
     written: Written,
     deadline: Mono,
+    /// How many in-sync replicas the producer requires, or 0.
+    required_isr: usize,
     /// Whether the write has acks=1, and so waits only for the leader's sync.
     awaits_sync: bool,
     /// The write was appended before the earlier requests of its connection had their responses. Its timeout
@@ -31,13 +33,33 @@ pub(crate) struct Purgatory {
 
 impl Purgatory {
     /// Adds a write with acks=all, which waits for the high watermark.
-    pub(crate) fn await_commit(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
-        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: false, is_early: false });
+    pub(crate) fn await_commit(
+        &mut self,
+        ticket: Ticket,
+        written: Written,
+        deadline: Mono,
+        required_isr: usize,
+    ) {
+        self.insert(WaitingWrite {
+            ticket,
+            written,
+            deadline,
+            required_isr,
+            awaits_sync: false,
+            is_early: false,
+        });
     }
 
     /// Adds a write with acks=1, which waits for the sync that `flush.messages` requires.
     pub(crate) fn await_sync(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
-        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: true, is_early: false });
+        self.insert(WaitingWrite {
+            ticket,
+            written,
+            deadline,
+            required_isr: 0,
+            awaits_sync: true,
+            is_early: false,
+        });
     }
 
     /// Inserts a write in offset order, after those with the same last offset.
@@ -82,10 +104,10 @@ impl Purgatory {
         self.writes.retain(|write| write.ticket != ticket);
     }
 
-    /// Takes the writes that end below the high watermark, in offset order.
-    pub(crate) fn take_below(&mut self, high_watermark: Offset) -> impl Iterator<Item = (Ticket, Written)> {
-        let count = self.writes.partition_point(|write| write.written.last_offset < high_watermark);
-        self.writes.drain(..count).map(|write| (write.ticket, write.written))
+    /// Takes the oldest write if it ends below the high watermark, with the ISR that its producer requires.
+    pub(crate) fn pop_below(&mut self, high_watermark: Offset) -> Option<(Ticket, Written, usize)> {
+        let write = self.writes.pop_front_if(|write| write.written.last_offset < high_watermark)?;
+        Some((write.ticket, write.written, write.required_isr))
     }
 
     /// Takes the writes with acks=1 that end below `synced_end`.
@@ -155,14 +177,15 @@ mod tests {
                 log_start_offset: Offset(0),
                 duplicate: false,
             };
-            purgatory.await_commit(Ticket(ticket), written, Mono(deadline));
+            purgatory.await_commit(Ticket(ticket), written, Mono(deadline), 0);
         }
         assert_eq!(purgatory.next_deadline(), Some(Mono(50)));
         let tickets = |taken: Vec<(Ticket, Written)>| taken.iter().map(|(t, _)| t.0).collect::<Vec<_>>();
         assert_eq!(tickets(purgatory.take_expired(Mono(50))), [3]);
         assert_eq!(purgatory.next_deadline(), Some(Mono(100)));
-        assert_eq!(tickets(purgatory.take_below(Offset(4)).collect()), Vec::<u64>::new());
-        assert_eq!(tickets(purgatory.take_below(Offset(5)).collect()), [2]);
+        assert_eq!(purgatory.pop_below(Offset(4)), None);
+        assert_eq!(purgatory.pop_below(Offset(5)).map(|(ticket, ..)| ticket), Some(Ticket(2)));
+        assert_eq!(purgatory.pop_below(Offset(5)), None);
         assert_eq!(tickets(purgatory.take_all()), [1]);
         assert_eq!((purgatory.len(), purgatory.next_deadline()), (0, None));
     }
@@ -177,8 +200,8 @@ mod tests {
             log_start_offset: Offset(0),
             duplicate: false,
         };
-        (0..10_000).for_each(|ticket| purgatory.await_commit(Ticket(ticket), written, Mono(1)));
-        assert_eq!(purgatory.take_below(Offset(1)).count(), 10_000);
+        (0..10_000).for_each(|ticket| purgatory.await_commit(Ticket(ticket), written, Mono(1), 0));
+        assert_eq!(std::iter::from_fn(|| purgatory.pop_below(Offset(1))).count(), 10_000);
 
         purgatory.release_spare_capacity();
         assert!(purgatory.writes.capacity() <= 128);

@@ -191,7 +191,8 @@ impl Replica {
 
         let (_, replica) = self.writable_leader()?;
         let offset = replica.log.end_offset();
-        let produce = Produce { batch: Ok(marker.to_batch(now.wall)), acks, ticket, deadline };
+        let produce =
+            Produce { batch: Ok(marker.to_batch(now.wall)), acks, required_isr: 0, ticket, deadline };
         let produced = self.produce_as_coordinator(now, produce, out);
 
         // The log end shows whether the marker was appended. `produced` does not, because a write can fail

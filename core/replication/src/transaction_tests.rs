@@ -85,7 +85,8 @@ impl Partition {
         builder.push(0, None, None, &[]);
         let batch = Batch::from_client(builder.finish(CompressionType::None, Some(stamp)).unwrap()).unwrap();
         let batch = batch.check(&CheckRules::default(), NOW.wall);
-        let produce = Produce { batch, acks: Acks::Leader, ticket: Ticket(0), deadline: NOW.mono };
+        let produce =
+            Produce { batch, acks: Acks::Leader, required_isr: 0, ticket: Ticket(0), deadline: NOW.mono };
         let mut writes = vec![ClientWrite { produce, guard, is_early: false }];
         code(self.0.produce(NOW, &mut writes, &mut Vec::new()).remove(0))
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use minikafka_metadata::{PartitionState, TopicImage};
+use minikafka_model::topic::is_internal;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use minikafka_wire::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, PartitionResult, TopicResult,
@@ -10,7 +11,7 @@ use minikafka_wire::describe_topic_partitions::{
 
 use super::metadata::{NO_NODE, TOPIC_OPERATIONS};
 use crate::kafka::authorization::Access;
-use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
+use crate::kafka::cluster_view::{ClusterView, check_topic_name};
 
 /// Returns one page of partitions, starting at the request's cursor. `page_limit`
 /// (`max.request.partition.size.limit`) caps the page size that the client requests.

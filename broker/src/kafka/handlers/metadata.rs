@@ -6,6 +6,7 @@ use std::sync::Arc;
 use minikafka_metadata::{PartitionState, TRANSACTION_TOPIC, TopicImage};
 use minikafka_model::config::{Key, Resolved, keys};
 use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_model::topic::is_internal;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
 use minikafka_wire::metadata::{
@@ -15,7 +16,7 @@ use minikafka_wire::metadata::{
 use crate::controller_link::{Forwarder, initial_topics};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::kafka::authorization::Access;
-use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
+use crate::kafka::cluster_view::{ClusterView, check_topic_name};
 use crate::settings::BrokerSettings;
 
 /// First version in which the client says whether it wants missing topics to be created.

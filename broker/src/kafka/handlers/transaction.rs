@@ -3,6 +3,7 @@
 use futures::FutureExt;
 use futures::future::join_all;
 use minikafka_model::ErrorCode;
+use minikafka_model::topic::is_internal;
 use minikafka_transaction::{AddMode, Body, Producer, Response};
 use minikafka_wire::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use minikafka_wire::add_partitions_to_txn::{
@@ -12,7 +13,7 @@ use minikafka_wire::add_partitions_to_txn::{
 use minikafka_wire::end_txn::{EndTxnRequest, EndTxnResponse};
 
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
-use crate::kafka::cluster_view::{ClusterView, TopicKey, is_internal};
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
 
 /// The first version of all three APIs that can fail with PRODUCER_FENCED.
 const KNOWS_FENCED: i16 = 2;

@@ -101,6 +101,8 @@ pub(crate) struct History {
     first_uncertain: Option<(usize, Attempt)>,
     /// The records that the leader has named as invalid.
     pub(super) invalid_records: InvalidRecords,
+    /// Set in the history of one record, if that record is among the invalid ones.
+    is_record_invalid: bool,
 }
 
 impl History {
@@ -295,7 +297,13 @@ impl ProduceError {
 
         let why = if own_message.is_some() { GaveUp::Refused } else { GaveUp::InvalidNeighbour };
         let first_uncertain = history.first_uncertain.clone();
-        let history = History { attempts, left_out: history.left_out, first_uncertain, ..History::default() };
+        let history = History {
+            attempts,
+            left_out: history.left_out,
+            first_uncertain,
+            invalid_records: InvalidRecords::new(),
+            is_record_invalid: own_message.is_some(),
+        };
         ProduceError::new(topic.clone(), *partition, why, history, last_known.clone())
     }
 
@@ -348,6 +356,11 @@ impl ProduceError {
             GaveUp::Deadline { .. } | GaveUp::Retries | GaveUp::InvalidNeighbour => true,
             GaveUp::Closed | GaveUp::Unsendable(_) | GaveUp::PromiseTooWeak { .. } => false,
         }
+    }
+
+    /// Whether the record itself is the problem. See [`SendError::is_record_at_fault`](crate::SendError::is_record_at_fault).
+    pub fn is_record_at_fault(&self) -> bool {
+        self.0.history.is_record_invalid
     }
 
     /// Whether the producer is unusable after this error.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::{ErrorCode, Uuid};
+use minikafka_wire::produce::ProduceRequest;
 use tokio::time::Instant;
 
 use super::{Features, METADATA_MAX_AGE, REQUIRED_MIN_ISR, TOPICS};
@@ -47,6 +48,11 @@ pub(crate) struct Contract {
 }
 
 impl Contract {
+    /// The size of the ISR that the brokers demand for a request, besides the topic's minimum.
+    pub(crate) fn required_isr(&self, request: &ProduceRequest) -> usize {
+        if self.features.is_kafka { 0 } else { request.required_isr as usize }
+    }
+
     pub(super) fn enter_send(&mut self, send: &Send) {
         self.buffered_bytes += send.size;
     }
@@ -91,6 +97,14 @@ impl World {
             } else if features.requires_min_isr && is_known_weak {
                 self.fail(format!("record {id} is stored in {name}, which is too weak"));
             }
+        }
+    }
+
+    /// Checks a write that succeeds with this many copies.
+    pub(crate) fn enter_acknowledged(&mut self, copies: usize) {
+        let features = self.contract.features;
+        if features.requires_min_isr && !features.is_kafka && copies < REQUIRED_MIN_ISR {
+            self.fail(format!("a write is acknowledged with {copies} copy"));
         }
     }
 
@@ -153,6 +167,13 @@ impl Contract {
         let is_too_weak = text.contains("require.min.insync.replicas=");
         ensure(!is_too_weak || self.was_any_weak, "no topic was too weak")?;
 
+        let is_at_fault = match failure {
+            SendFailure::Enqueue(error) => error.is_record_at_fault(),
+            SendFailure::Delivery(error) => error.is_record_at_fault(),
+        };
+        let is_bad = matches!(send.kind, Kind::NoKey | Kind::MissingPartition);
+        ensure(!is_at_fault || is_bad, "a sound record is blamed")?;
+
         let shares_batch_with_invalid = code == Some(ErrorCode::InvalidRecord);
         match send.kind {
             Kind::Valid => {
@@ -165,7 +186,8 @@ impl Contract {
                 ensure(is_excused || !self.is_calm(), "it fails without a fault")
             }
             Kind::NoKey => {
-                ensure(!(shares_batch_with_invalid && is_retriable), "an invalid record is retriable")
+                ensure(!(shares_batch_with_invalid && is_retriable), "an invalid record is retriable")?;
+                ensure(!shares_batch_with_invalid || is_at_fault, "an invalid record is not blamed")
             }
             Kind::MissingPartition | Kind::DeniedTopic => Ok(()),
         }

@@ -41,6 +41,8 @@ struct Features {
     max_block_ms: u64,
     buffer_memory: usize,
     requires_min_isr: bool,
+    /// Whether the brokers skip the requirement in a Produce request, as Kafka does.
+    is_kafka: bool,
     changes_topics: bool,
     breaks_network: bool,
 }
@@ -56,6 +58,7 @@ impl Features {
             max_block_ms: pick(&[0, 10, 60_000]),
             buffer_memory: pick(&[4000, 32 << 20, 32 << 20]),
             requires_min_isr: acks == "all" && chance(60),
+            is_kafka: chance(30),
             changes_topics: chance(75),
             breaks_network: chance(50),
         }
@@ -118,7 +121,7 @@ pub(super) async fn write_through_faults(sim: &Sim) {
 fn change_topic(sim: &Sim, name: &str) {
     let mut world = sim.lock();
     let old = world.topics[name].replication;
-    let new = match fastrand::u32(..6) {
+    let new = match fastrand::u32(..7) {
         0 => Replication { in_sync: fastrand::usize(1..=old.replicas), is_stalled: false, ..old },
         1 => Replication { is_stalled: old.in_sync > 1, ..old },
         2 => Replication { min_isr: fastrand::usize(1..=3), ..old },
@@ -130,6 +133,8 @@ fn change_topic(sim: &Sim, name: &str) {
             world.log(format_args!("--- {name} is recreated"));
             new
         }
+        // The bad remedy for NOT_ENOUGH_REPLICAS.
+        4 => Replication { in_sync: 1, min_isr: 1, is_stalled: false, ..old },
         _ => Replication::HEALTHY,
     };
 

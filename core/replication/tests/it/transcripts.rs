@@ -17,6 +17,7 @@ macro_rules! transcripts {
 transcripts! {
     one_write: "one-write.txt",
     min_isr: "min-isr.txt",
+    required_isr: "required-isr.txt",
     isr_changes: "isr-changes.txt",
     fencing: "kafka-7395-fencing.txt",
     kip_101_restart: "kip-101-no-truncation-to-high-watermark.txt",

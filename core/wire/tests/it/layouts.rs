@@ -30,15 +30,19 @@ fn every_table_is_kafkas() {
     assert!(differences.is_empty(), "{differences:#?}");
 }
 
+/// Fields with this tag or a higher one are minikafka's extensions.
+const FIRST_OWN_TAG: u32 = 19787;
+
 fn compare(path: &str, table: &Table, layout: &Value, differences: &mut Vec<String>) {
     let theirs = layout.as_array().expect("a list of fields");
     let names: Vec<&str> = theirs.iter().map(|field| field["n"].as_str().expect("a name")).collect();
-    let ours: Vec<&str> = table.fields.iter().map(|field| field.name).collect();
+    let shared = || table.fields.iter().filter(|field| field.tag < Some(FIRST_OWN_TAG));
+    let ours: Vec<&str> = shared().map(|field| field.name).collect();
     if ours != names {
         differences.push(format!("{path}: fields {ours:?}, in Kafka {names:?}"));
         return;
     }
-    for (field, layout) in table.fields.iter().zip(theirs) {
+    for (field, layout) in shared().zip(theirs) {
         let path = format!("{path}.{}", field.name);
         if snake(field.name) != field.rust_name.trim_start_matches("r#") {
             differences.push(format!("{path}: called {}", field.rust_name));

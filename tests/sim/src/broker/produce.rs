@@ -129,7 +129,7 @@ impl Broker {
         let since = started.leader_since.expect("writes wait only on a leader");
         let resumed = self.rt.get(started.write.at).and_then(|handle| {
             self.rt.update(&handle, |replica, _| {
-                replica.resume_write(self.cx.now(), since, written, ticket, deadline)
+                replica.resume_write(self.cx.now(), since, written, 0, ticket, deadline)
             })
         });
         match resumed {
@@ -138,6 +138,9 @@ impl Broker {
                 State::Waiting
             }
             Some(Produced::Done(written)) => State::Done(Ok(written.base_offset)),
+            Some(Produced::TooFewCopies(_)) => {
+                State::Done(Err((ErrorCode::NotEnoughReplicasAfterAppend, None)))
+            }
             Some(Produced::Refused(_)) | None => State::Done(Err((ErrorCode::NotLeaderOrFollower, None))),
         }
     }
@@ -161,8 +164,13 @@ impl Broker {
                 Batch::from_client(records::encode(write.id, write.timestamp, write.stamp, write.padding))
                     .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
             let ticket = Ticket(self.cx.next_id());
-            let produce =
-                Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(write.timeout) };
+            let produce = Produce {
+                batch,
+                acks: write.acks,
+                required_isr: 0,
+                ticket,
+                deadline: now.mono.after(write.timeout),
+            };
             (ticket, ClientWrite { produce, guard: None, is_early: index > 0 || !is_its_turn })
         };
         let (tickets, mut writes): (Vec<_>, Vec<_>) =
@@ -188,6 +196,9 @@ impl Broker {
             }
             let state = match produced {
                 Produced::Done(written) => State::Done(Ok(written.base_offset)),
+                Produced::TooFewCopies(_) => {
+                    State::Done(Err((ErrorCode::NotEnoughReplicasAfterAppend, None)))
+                }
                 Produced::Waiting(_) => {
                     self.parked.insert(ticket, Parked::Write { stream, id: write.id });
                     State::Waiting

@@ -173,7 +173,7 @@ impl Broker {
         let batch =
             Batch::from_client(bytes).and_then(|it| it.check(&handle.settings.borrow().rules, now.wall));
         let (ticket, deadline) = self.ticket_and_deadline();
-        let produce = Produce { batch, acks: Acks::All, ticket, deadline };
+        let produce = Produce { batch, acks: Acks::All, required_isr: 0, ticket, deadline };
         let mut writes = vec![ClientWrite { produce, guard: Some(guard), is_early: false }];
         let Some(produced) = self.rt.update(&handle, |it, out| it.produce(now, &mut writes, out)).pop()
         else {
@@ -220,6 +220,9 @@ impl Broker {
     ) -> Handled {
         match produced.map_err(|it| it.code())? {
             Produced::Done(_) => self.respond((caller, call), ErrorCode::None),
+            Produced::TooFewCopies(_) => {
+                self.respond((caller, call), ErrorCode::NotEnoughReplicasAfterAppend)
+            }
             Produced::Waiting(_) => drop(self.parked.insert(ticket, Parked::Transactional { caller, call })),
             Produced::Refused(refusal) => return Err(refusal_code(refusal)),
         }

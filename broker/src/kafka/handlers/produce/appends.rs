@@ -145,6 +145,8 @@ pub(crate) struct Appends {
     timeouts_deferred_until: usize,
     /// The request's `acks`, or `None` if its value is invalid.
     acks: Option<Acks>,
+    /// How many in-sync replicas the producer requires, or 0.
+    required_isr: usize,
     timeout: Duration,
     /// How much the request may still decompress.
     budget: BatchBudget,
@@ -156,13 +158,24 @@ impl Appends {
     pub(super) fn new(
         slots: Vec<Slot>,
         acks: Option<Acks>,
+        required_isr: usize,
         timeout: Duration,
         builder: ResponseBuilder,
         turn: Turn,
     ) -> Appends {
         let size = |slot: &Slot| if let State::Payload(records) = &slot.state { records.len() } else { 0 };
         let budget = BatchBudget::new(slots.iter().map(size).sum());
-        Appends { slots, next: 0, timeouts_deferred_until: 0, acks, timeout, budget, builder, turn }
+        Appends {
+            slots,
+            next: 0,
+            timeouts_deferred_until: 0,
+            acks,
+            required_isr,
+            timeout,
+            budget,
+            builder,
+            turn,
+        }
     }
 
     pub(crate) fn has_response(&self) -> bool {
@@ -275,7 +288,9 @@ impl Appends {
                 slot.keep_refused_batch();
             }
             match validated {
-                Ok(batch) => ValidatedWrite::new(batch, acks, self.timeout, slot.guard, is_early),
+                Ok(batch) => {
+                    ValidatedWrite::new(batch, acks, self.required_isr, self.timeout, slot.guard, is_early)
+                }
                 Err(over_budget) => {
                     return Ok(State::Failed(ErrorCode::MessageTooLarge, Some(over_budget.to_string())));
                 }
@@ -304,7 +319,14 @@ impl Appends {
         if batch.is_err() {
             self.slots[slot].keep_refused_batch();
         }
-        Some(ValidatedWrite::new(batch, acks, self.timeout, self.slots[slot].guard, !self.turn.has_come()))
+        Some(ValidatedWrite::new(
+            batch,
+            acks,
+            self.required_isr,
+            self.timeout,
+            self.slots[slot].guard,
+            !self.turn.has_come(),
+        ))
     }
 
     /// Builds the reply once every batch is appended or has failed. It waits for any unacknowledged batch.

@@ -125,7 +125,7 @@ fn prepare_appends(
     handler: &Arc<ProduceHandler>,
 ) -> HandlerOutput {
     let view = ClusterView { image: &handler.metadata.load(), listener: &client.listener };
-    let ProduceRequest { transactional_id, acks, timeout_ms, topic_data } = request;
+    let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, required_isr } = request;
     let (topics, slots) = validate(topic_data, transactional_id.is_some(), responder.version, &view, access);
     let idempotent = is_idempotent(&slots);
 
@@ -150,7 +150,8 @@ fn prepare_appends(
         activity: client.activity.clone(),
         handler: Arc::clone(handler),
     };
-    let mut appends = Appends::new(slots, acks, timeout, builder, client.turn.clone());
+    let required_isr = usize::try_from(required_isr).unwrap_or(0);
+    let mut appends = Appends::new(slots, acks, required_isr, timeout, builder, client.turn.clone());
 
     // Only a transactional request needs verification. With invalid `acks`, every batch fails anyway.
     let (Some(transactional_id), Some(_)) = (transactional_id, acks) else {

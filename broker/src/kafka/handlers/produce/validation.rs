@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation;
+use minikafka_model::topic::is_internal;
 use minikafka_wire::produce::{TopicData, TopicResponse};
 
 use super::slot::{Slot, State};
 use crate::kafka::authorization::Access;
-use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
+use crate::kafka::cluster_view::{ClusterView, topic_key};
 use crate::kafka::payload::{Payload, payload};
 
 /// First version that identifies topics by id.

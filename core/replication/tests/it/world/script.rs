@@ -277,7 +277,7 @@ impl World {
         self.metadata(&metadata, &line.brokers("to").unwrap_or(all));
     }
 
-    /// `produce 1 word [acks=all|1] [pid=5 pepoch=0 seq=3] [wait=1000]`.
+    /// `produce 1 word [acks=all|1] [require=2] [pid=5 pepoch=0 seq=3] [wait=1000]`.
     fn produce(&mut self, line: &Line<'_>) {
         let id = line.broker(1);
         let acks = match line.named.get("acks").copied() {
@@ -295,7 +295,8 @@ impl World {
         let deadline = now.mono.after(Duration::from_millis(line.number("wait").unwrap_or(30_000)));
         let batch = Ok(batch(line.word(2), from, now.wall.0));
         let mut out = Vec::new();
-        let produce = Produce { batch, acks, ticket, deadline };
+        let required_isr = line.number("require").unwrap_or(0);
+        let produce = Produce { batch, acks, required_isr, ticket, deadline };
         let mut writes = vec![ClientWrite { produce, guard: None, is_early: false }];
         let Some(produced) = self.replica(id).produce(now, &mut writes, &mut out).pop() else {
             self.tickets.remove(&ticket);
@@ -312,6 +313,7 @@ impl World {
             Produced::Done(written) => format!("done at {}", written.base_offset),
             Produced::Waiting(written) => format!("waits at {}", written.base_offset),
             Produced::Refused(ProduceRefusal::NotServed(refused)) => format!("refused: {}", refused.code()),
+            Produced::TooFewCopies(written) => format!("too few copies of {}", written.base_offset),
             Produced::Refused(ProduceRefusal::NotEnoughReplicas(few)) => {
                 format!("refused: NOT_ENOUGH_REPLICAS. {few}")
             }

@@ -13,6 +13,9 @@ wire_structs! {
         /// How long the broker may wait for the result, in milliseconds.
         timeout_ms: i32 = TimeoutMs(0+),
         topic_data: Vec<TopicData> = TopicData(0+),
+        /// minikafka's extension, which other brokers skip: with acks -1, how many in-sync replicas must have a
+        /// batch for its write to succeed, whatever the topic's minimum is. 0 requires nothing.
+        required_isr: i16 = RequiredIsr(9+) tag(19787),
     }
 
     /// The batches for one topic.
