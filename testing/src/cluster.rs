@@ -1,71 +1,27 @@
-//! The embedded cluster: combined nodes, each with its own directory and a proxy for client traffic.
+//! The embedded cluster: it starts and stops the nodes, each with its own directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_broker::{Broker, BrokerSettings, RequestFaults};
+use minikafka_broker::{Broker, RequestFaults};
 use minikafka_client::{Client, ClientBuilder};
-use minikafka_controller::{Controller, ControllerSettings};
-use minikafka_model::config::log_dirs_value;
-use minikafka_model::properties;
 use minikafka_node::net::ReservedPort;
-use minikafka_node::{Faults, PanicScope, Proxy, load_config_text, platform};
+use minikafka_node::{Faults, PanicScope, Proxy, platform};
 use minikafka_wire::ApiKey;
 use tempfile::TempDir;
 
+use crate::error::{NodePanic, StartError};
+use crate::node::{Layout, NodeConfig, Running};
 use crate::script::When;
 
-/// The timeout for all brokers to become ready.
-const TIMEOUT: Duration = Duration::from_secs(30);
-/// Node 1's backoff before a pre-vote. It is tiny, so that a new cluster elects its first leader at once.
-const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(1);
+/// The timeout of every wait, such as that for all brokers to become ready.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+/// The id of the first separate controller, as in `minikafka up`.
+const FIRST_CONTROLLER: i32 = 101;
 /// How many events of each broker and controller a failed test prints.
 const PRINTED_EVENTS: usize = 30;
-
-/// Short timers for tests, and topic defaults that tolerate the loss of one node in three.
-const TEST_DEFAULTS: &str = "broker.heartbeat.interval.ms=200\nbroker.session.timeout.ms=1500\n\
-    controller.quorum.fetch.timeout.ms=500\ncontroller.quorum.election.timeout.ms=500\n\
-    controller.quorum.request.timeout.ms=1000\n\
-    replica.lag.time.max.ms=2000\nreplica.fetch.backoff.ms=100\nrequest.timeout.ms=5000\n";
-
-/// Why a cluster did not start.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// A configuration key or value is invalid.
-    #[error("{0}")]
-    Config(String),
-    /// A node did not start, or did not become ready.
-    #[error("node {id}: {reason}")]
-    Node {
-        /// The node's id.
-        id: i32,
-        /// The cause of the failure.
-        reason: String,
-    },
-    /// A port, directory or thread could not be allocated.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-/// A thread or task of a node panicked, and the node stopped serving.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("minikafka node {id} stopped: {message}")]
-#[non_exhaustive]
-pub struct NodePanic {
-    /// The node's id.
-    pub id: i32,
-    /// Thread, source location and message of the panic.
-    pub message: String,
-}
-
-impl From<NodePanic> for StartError {
-    fn from(panic: NodePanic) -> StartError {
-        StartError::Node { id: panic.id, reason: panic.message }
-    }
-}
 
 /// Configures a [`TestCluster`].
 #[derive(Debug, Clone)]
@@ -73,6 +29,8 @@ impl From<NodePanic> for StartError {
 pub struct ClusterBuilder {
     /// The number of nodes.
     nodes: i32,
+    /// The number of separate controllers. With 0, each node is also a controller.
+    controllers: i32,
     /// The broker configs that override the defaults.
     set: Vec<(String, String)>,
 }
@@ -81,6 +39,13 @@ impl ClusterBuilder {
     /// Sets the number of nodes. Ids start at 1. Three nodes tolerate the loss of one.
     pub fn nodes(mut self, count: i32) -> ClusterBuilder {
         self.nodes = count;
+        self
+    }
+
+    /// Adds separate controllers, with ids from 101, and makes the other nodes plain brokers. An ISR can then
+    /// shrink however many brokers crash. Without them, crashing two of three nodes also ends the quorum.
+    pub fn controllers(mut self, count: i32) -> ClusterBuilder {
+        self.controllers = count;
         self
     }
 
@@ -100,18 +65,12 @@ impl ClusterBuilder {
     }
 }
 
-/// A running node.
-struct Running {
-    broker: Broker,
-    controller: Controller,
-}
-
 /// What a node keeps across restarts.
 struct Node {
-    /// The node's settings, as the text of a `.properties` file.
-    config: String,
-    /// Clients connect here, so that the broker's address stays the same across restarts.
-    proxy: Proxy,
+    config: NodeConfig,
+    /// Clients connect here, so that the broker's address stays the same across restarts. A separate
+    /// controller has none.
+    proxy: Option<Proxy>,
     faults: Arc<Faults>,
     running: Option<Running>,
     /// Shared by the broker and the controller, which fail together as in a real process.
@@ -143,19 +102,32 @@ impl TestCluster {
 
     /// Returns a builder. The default is one node.
     pub fn builder() -> ClusterBuilder {
-        ClusterBuilder { nodes: 1, set: Vec::new() }
+        ClusterBuilder { nodes: 1, controllers: 0, set: Vec::new() }
     }
 
     async fn build(requested: &ClusterBuilder) -> Result<TestCluster, StartError> {
         platform::raise_open_file_limit();
         let directory = TempDir::with_prefix("minikafka-testing-")?;
-        let ports = (0..requested.nodes).map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
-        let voters: BTreeMap<i32, u16> = (1..).zip(ports.iter().map(ReservedPort::port)).collect();
+        if !(1..FIRST_CONTROLLER).contains(&requested.nodes) {
+            return Err(StartError::Config(format!("a cluster has 1 to 100 nodes, not {}", requested.nodes)));
+        }
+        let brokers = 1..requested.nodes + 1;
+        let voters = match requested.controllers {
+            ..=0 => brokers.clone(),
+            count => FIRST_CONTROLLER..FIRST_CONTROLLER.saturating_add(count),
+        };
+        let ports = voters.clone().map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
+        let layout = Layout {
+            brokers: brokers.len(),
+            voters: voters.clone().zip(ports.iter().map(ReservedPort::port)).collect(),
+            directory: directory.path(),
+        };
+        let ids = Vec::from_iter(BTreeSet::from_iter(brokers.clone().chain(voters)));
 
         let mut nodes = BTreeMap::new();
-        for id in voters.keys().copied() {
-            let proxy = Proxy::start()?;
-            let config = properties(id, &voters, &directory, proxy.address().port());
+        for &id in &ids {
+            let proxy = brokers.contains(&id).then(Proxy::start).transpose()?;
+            let config = layout.properties(id, proxy.as_ref().map(|proxy| proxy.address().port()));
             let node = Node {
                 config,
                 proxy,
@@ -173,7 +145,7 @@ impl TestCluster {
             _directory: directory,
         };
 
-        if let Err(error) = cluster.start_nodes(&voters.into_keys().collect::<Vec<_>>()).await {
+        if let Err(error) = cluster.start_nodes(&ids).await {
             // A node's panic explains the failure better than the start error, so return that if there is
             // one. Then remove the nodes, or dropping the cluster would report the panic again.
             let error = cluster.check().map_or_else(StartError::from, |()| error);
@@ -196,7 +168,7 @@ impl TestCluster {
             let rules = Arc::clone(&self.rules);
             let start = move || {
                 let _entered = panics.enter();
-                start_node(id, &config, faults, rules, &set)
+                Running::start(id, &config, faults, rules, &set)
             };
             starting.push((id, tokio::task::spawn_blocking(start)));
         }
@@ -207,7 +179,9 @@ impl TestCluster {
             match started.await.map_err(|panic| StartError::Node { id, reason: panic.to_string() }) {
                 Ok(Ok(running)) => {
                     let node = self.nodes.get_mut(&id).expect("it was there a moment ago");
-                    node.proxy.set_target(running.broker.addresses().listeners.get("INSIDE").copied());
+                    if let (Some(proxy), Some(broker)) = (&node.proxy, &running.broker) {
+                        proxy.set_target(broker.addresses().listeners.get("INSIDE").copied());
+                    }
                     node.running = Some(running);
                 }
                 Ok(Err(error)) | Err(error) => failed = failed.or(Some(error)),
@@ -218,8 +192,8 @@ impl TestCluster {
         }
 
         for id in ids {
-            let Some(running) = &self.node(*id).running else { continue };
-            let ready = tokio::time::timeout(TIMEOUT, running.broker.wait_ready()).await;
+            let Some(broker) = self.broker(*id) else { continue };
+            let ready = tokio::time::timeout(TIMEOUT, broker.wait_ready()).await;
             let reason = match ready {
                 Ok(Ok(())) => continue,
                 Ok(Err(reason)) => reason,
@@ -239,20 +213,18 @@ impl TestCluster {
     /// # Errors
     /// A broker is still behind after 30 s, for example because a fault holds its metadata.
     pub async fn wait_for_metadata(&self) -> Result<(), StartError> {
-        let running = self.nodes.iter().filter(|(_, node)| node.running.is_some());
-        let ids: Vec<i32> = running.map(|(id, _)| *id).collect();
-        self.wait_for_metadata_of(&ids).await
+        self.wait_for_metadata_of(&Vec::from_iter(self.nodes.keys().copied())).await
     }
 
-    /// Waits until each of these brokers has reached the highest metadata offset among them.
+    /// Waits until each running broker among these nodes has reached the highest metadata offset among them.
     async fn wait_for_metadata_of(&self, ids: &[i32]) -> Result<(), StartError> {
         let offset = |id: &i32| {
-            let state = self.node(*id).running.as_ref()?.broker.surface().state();
+            let state = self.broker(*id)?.surface().state();
             state.pointer("/broker/metadata_offset")?.as_i64()
         };
         let highest = ids.iter().filter_map(offset).max();
         let deadline = tokio::time::Instant::now() + TIMEOUT;
-        while let Some(id) = ids.iter().find(|id| offset(id) < highest) {
+        while let Some(id) = ids.iter().find(|id| self.broker(**id).is_some() && offset(id) < highest) {
             if tokio::time::Instant::now() > deadline {
                 let reason = format!("its metadata is still behind after {} s", TIMEOUT.as_secs());
                 return Err(StartError::Node { id: *id, reason });
@@ -262,6 +234,15 @@ impl TestCluster {
         Ok(())
     }
 
+    /// The node's broker, if it has one and is running.
+    fn broker(&self, id: i32) -> Option<&Broker> {
+        self.node(id).running.as_ref()?.broker.as_ref()
+    }
+
+    pub(crate) fn running_brokers(&self) -> impl Iterator<Item = (i32, &Broker)> {
+        self.nodes.keys().filter_map(|id| Some((*id, self.broker(*id)?)))
+    }
+
     fn node(&self, id: i32) -> &Node {
         let ids: Vec<i32> = self.nodes.keys().copied().collect();
         self.nodes.get(&id).unwrap_or_else(|| panic!("there is no node {id}, only {ids:?}"))
@@ -269,8 +250,8 @@ impl TestCluster {
 
     /// `bootstrap.servers` for any Kafka client.
     pub fn bootstrap(&self) -> String {
-        let proxies: Vec<String> = self.nodes.values().map(|node| node.proxy.address().to_string()).collect();
-        proxies.join(",")
+        let proxies = self.nodes.values().filter_map(|node| node.proxy.as_ref());
+        Vec::from_iter(proxies.map(|proxy| proxy.address().to_string())).join(",")
     }
 
     /// Returns a client builder with `bootstrap.servers` set.
@@ -342,10 +323,11 @@ impl TestCluster {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(running) = node.running.take() else { return };
         if is_controlled && node.panics.message().is_none() {
-            running.broker.controlled_shutdown().await;
-            running.controller.hand_over().await;
+            running.controlled_shutdown().await;
         }
-        node.proxy.set_target(None);
+        if let Some(proxy) = &node.proxy {
+            proxy.set_target(None);
+        }
         let panics = node.panics.clone();
         let stopped = tokio::task::spawn_blocking(move || running.stop(&panics)).await;
         if let Err(panic) = stopped {
@@ -371,8 +353,8 @@ impl TestCluster {
     fn print_events(&self) {
         for (id, node) in &self.nodes {
             let Some(running) = &node.running else { continue };
-            for (role, handler) in
-                [("controller", running.controller.surface()), ("broker", running.broker.surface())]
+            let controller = running.controller.iter().map(|it| ("controller", it.surface()));
+            for (role, handler) in controller.chain(running.broker.iter().map(|it| ("broker", it.surface())))
             {
                 let events = handler.events(0, usize::MAX);
                 eprintln!("latest events of minikafka {role} {id}:");
@@ -385,7 +367,7 @@ impl TestCluster {
 
     /// Stops all proxies, and then all running nodes in parallel.
     fn shut_down(&mut self) {
-        self.nodes.values_mut().for_each(|node| node.proxy.stop());
+        self.nodes.values_mut().filter_map(|node| node.proxy.as_mut()).for_each(Proxy::stop);
         // Stopping blocks, so it must run outside the test's runtime.
         std::thread::scope(|scope| {
             let running =
@@ -396,14 +378,6 @@ impl TestCluster {
                 let _ = thread.join();
             }
         });
-    }
-}
-
-impl Running {
-    fn stop(self, panics: &PanicScope) {
-        let _entered = panics.enter();
-        self.broker.stop();
-        self.controller.stop();
     }
 }
 
@@ -426,72 +400,4 @@ impl std::fmt::Debug for TestCluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("TestCluster").field("bootstrap", &self.bootstrap()).finish_non_exhaustive()
     }
-}
-
-/// Starts a node's controller and then its broker. `set` overrides the settings in `config`.
-fn start_node(
-    id: i32,
-    config: &str,
-    faults: Arc<Faults>,
-    rules: Arc<RequestFaults>,
-    set: &[(String, String)],
-) -> Result<Running, StartError> {
-    let failed = |reason: String| StartError::Node { id, reason };
-    let loaded = load_config_text("the test cluster", config, [], set)
-        .map_err(|problems| StartError::Config(problems.0.join("; ")))?;
-    let config = Arc::new(loaded.resolved);
-    let mut broker = BrokerSettings::from_config(Arc::clone(&config))
-        .map_err(|error| StartError::Config(error.to_string()))?;
-    let mut controller = ControllerSettings::of(&config).map_err(StartError::Config)?;
-
-    // The directory is private to this cluster and needs no lock.
-    broker.take_lock = false;
-    controller.take_lock = false;
-    broker.fault_table = Arc::clone(&faults);
-    controller.fault_table = faults;
-    broker.request_faults = rules;
-    if id == 1 {
-        controller.timers.backoff.min = FIRST_ELECTION_DELAY;
-        controller.timers.backoff.max = FIRST_ELECTION_DELAY;
-    }
-
-    let controller = Controller::start(&controller).map_err(|error| failed(error.to_string()))?;
-    match Broker::start(broker) {
-        Ok(broker) => Ok(Running { broker, controller }),
-        Err(error) => {
-            controller.stop();
-            Err(failed(error.to_string()))
-        }
-    }
-}
-
-/// Builds a node's configuration. Clients connect through the proxy, and other nodes directly.
-fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, proxy: u16) -> String {
-    let quorum: Vec<String> = voters.iter().map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-    let replicas = voters.len().min(3);
-    let settings = [
-        ("process.roles", "broker,controller".to_owned()),
-        ("node.id", id.to_string()),
-        ("minikafka.cluster.id", "minikafka-testing".to_owned()),
-        ("log.dirs", log_dirs_value(&directory.path().join(id.to_string()).to_string_lossy())),
-        (
-            "listeners",
-            format!("INSIDE://127.0.0.1:0,BETWEEN://127.0.0.1:0,CONTROLLER://127.0.0.1:{}", voters[&id]),
-        ),
-        ("advertised.listeners", format!("INSIDE://127.0.0.1:{proxy},BETWEEN://127.0.0.1:0")),
-        (
-            "listener.security.protocol.map",
-            "INSIDE:PLAINTEXT,BETWEEN:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
-        ),
-        ("inter.broker.listener.name", "BETWEEN".to_owned()),
-        ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("controller.quorum.voters", quorum.join(",")),
-        ("group.initial.rebalance.delay.ms", "0".to_owned()),
-        ("offsets.topic.replication.factor", replicas.to_string()),
-        ("transaction.state.log.replication.factor", replicas.to_string()),
-        ("transaction.state.log.min.isr", replicas.div_ceil(2).to_string()),
-        ("default.replication.factor", replicas.to_string()),
-        ("min.insync.replicas", replicas.div_ceil(2).to_string()),
-    ];
-    TEST_DEFAULTS.to_owned() + &properties::format(&settings.map(|(key, value)| (key.to_owned(), value)))
 }

@@ -18,7 +18,8 @@
 //! # }
 //! ```
 //!
-//! Each node is both broker and controller. Timers are short: a dead node is detected after 1.5 s and a
+//! Each node is both broker and controller, unless [`ClusterBuilder::controllers`] separates them.
+//! Timers are short: a dead node is detected after 1.5 s and a
 //! lagging replica after 2 s. Use [`TestCluster::faults`] to delay, hold or drop replication, or to slow a
 //! disk.
 //!
@@ -28,9 +29,13 @@
 #![warn(missing_docs)]
 
 mod cluster;
+mod error;
+mod node;
 mod script;
+mod topics;
 
-pub use cluster::{ClusterBuilder, NodePanic, StartError, TestCluster};
+pub use cluster::{ClusterBuilder, TestCluster};
+pub use error::{NodePanic, StartError, TopicError};
 pub use minikafka_model::ErrorCode;
 pub use minikafka_node::{Action, Direction, FaultKind, FaultSpec, Faults};
 pub use minikafka_wire::ApiKey;

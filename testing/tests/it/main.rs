@@ -1,3 +1,4 @@
 //! Tests of the embedded cluster.
 
 mod cluster;
+mod write_errors;
