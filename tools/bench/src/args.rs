@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use minikafka_command::{BOOTSTRAP, Connection, Output, duration, key_and_value};
+use minikafka_command::{BOOTSTRAP, Connection, Output, byte_rate, duration, key_and_value};
 
 /// The largest value of `--volume`. It keeps byte counts far from overflow.
 const MAX_VOLUME_MB: u64 = 1_000_000_000;
@@ -369,16 +369,25 @@ impl ThreadSpread {
 /// Brokers 1 and 2 each lead half of the partitions. Broker 3 is assigned empty replicas and fetches through
 /// a proxy that adds the round-trip time. Finally, writes at a fixed rate measure the steady state.
 ///
+/// With --load, it finds the fewest threads that carry that load, and the time to catch up after an outage.
+///
 /// The benchmark starts its own cluster in a temporary directory, which needs up to 8 GB for each system.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
+  minikafka bench fetchers --load 150MB --brokers 6 --partitions 600 --rtt 35ms
   minikafka bench fetchers --html fetchers.html
   minikafka bench fetchers --kafka --sizes small
   minikafka bench fetchers --rtt 80 --node-config replica.fetch.response.max.bytes=41943040
   minikafka bench fetchers --partitions 2 --in-flight 1,8 --threads 1 --rtt 20 --sizes default
   minikafka bench fetchers --threads 1,8 --rtt 20 --partitions 96 --sizes small --repeat 3 --json")]
 pub struct Fetchers {
-    /// Values of num.replica.fetchers [default: 1,2,4,8]
+    /// The bytes per second that all producers write to your cluster, such as 150MB; needs --partitions and --rtt
+    #[arg(long, value_name = "RATE", value_parser = load, requires_all = ["partitions", "rtt"], conflicts_with_all = ["kafka", "html", "time_budget"])]
+    pub(crate) load: Option<u64>,
+    /// The number of brokers in your cluster, with --load
+    #[arg(long, value_name = "N", requires = "load", default_value_t = 3, value_parser = clap::value_parser!(u16).range(2..))]
+    pub(crate) brokers: u16,
+    /// Values of num.replica.fetchers [default: 1,2,4,8, or with --load as many as it takes]
     #[arg(
         long,
         value_name = "N,..",
@@ -392,7 +401,7 @@ pub struct Fetchers {
     /// Round-trip times between the follower and the leaders, such as 35 or 35ms
     #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,2,20", value_parser = milliseconds)]
     pub(crate) rtt: Vec<u64>,
-    /// Partition counts; 2 gives each leader one busy partition
+    /// Partition counts; 2 gives each leader one busy partition. With --load, those of your cluster
     #[arg(
         long,
         value_name = "N,..",
@@ -668,6 +677,14 @@ fn milliseconds(text: &str) -> Result<u64, String> {
             Ok(time.as_millis() as u64)
         }
         _ => Err("expected whole milliseconds, such as 35, 35ms or 1s".to_owned()),
+    }
+}
+
+/// Parses `--load`. A bare number is refused, because it could mean bytes, megabytes or records.
+fn load(text: &str) -> Result<u64, &'static str> {
+    match byte_rate(text)? {
+        rate @ 1.. if text.contains(char::is_alphabetic) => Ok(rate),
+        _ => Err("expected a positive rate with its unit, such as 150MB"),
     }
 }
 

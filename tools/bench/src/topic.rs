@@ -45,7 +45,7 @@ pub(crate) async fn create_if_missing(
 pub(crate) async fn wait_until_in_sync(client: &Client, name: &str) -> Outcome {
     let poll = async {
         loop {
-            let topics = client.admin().describe_topics(&[name.to_owned()]).await?;
+            let topics = client.admin().describe_topics([name]).await?;
             let is_in_sync = topics.iter().any(|topic| {
                 let all_in_sync = topic.partitions.values().all(|partition| {
                     partition.leader.is_some() && partition.isr.len() == partition.replicas.len()
@@ -68,7 +68,7 @@ pub(crate) async fn wait_until_in_sync(client: &Client, name: &str) -> Outcome {
 }
 
 pub(crate) async fn remove(client: &Client, name: &str) -> Outcome {
-    for (_, result) in client.admin().delete_topics(&[name.to_owned()]).await? {
+    for (_, result) in client.admin().delete_topics([name]).await? {
         result.map_err(|error| Failure::kafka(error.code, format!("topic {name}: {error}")))?;
     }
     Ok(())
@@ -76,7 +76,7 @@ pub(crate) async fn remove(client: &Client, name: &str) -> Outcome {
 
 /// Returns the offset that `spec` selects in every partition, or 0 where there is none.
 pub(crate) async fn offsets(client: &Client, name: &str, spec: OffsetSpec) -> Outcome<Vec<i64>> {
-    let topics = client.admin().describe_topics(&[name.to_owned()]).await?;
+    let topics = client.admin().describe_topics([name]).await?;
     let partitions = topics.iter().flat_map(|topic| topic.partitions.keys());
     let wanted: Vec<_> = partitions.map(|index| (name.to_owned(), index.0, spec)).collect();
     let found = client.admin().list_offsets(&wanted).await;

@@ -198,7 +198,7 @@ async fn one_trial(
 
 /// Returns the id of the leader of partition 0.
 async fn leader(client: &Client) -> Outcome<i32> {
-    let topics = client.admin().describe_topics(&[TOPIC.to_owned()]).await?;
+    let topics = client.admin().describe_topics([TOPIC]).await?;
     let leader = topics.first().and_then(|topic| topic.partitions.get(&PartitionIndex::ZERO)?.leader);
     leader.map(|id| id.0).ok_or_else(|| Failure::error("partition 0 has no leader"))
 }

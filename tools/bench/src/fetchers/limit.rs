@@ -10,14 +10,14 @@ use super::cell::size;
 use super::results::{CellResult, Limit};
 
 /// The utilization at which a resource counts as saturated.
-const FULL_PERCENT: f64 = 88.0;
+pub(super) const FULL_PERCENT: f64 = 88.0;
 /// The round trip is the bottleneck once the rate reaches this fraction of [`Measured::ceiling`]. At one
 /// half, a fetch spends as long on the network as on everything else.
 const NEAR_CEILING: f64 = 0.5;
 
 /// Other programs disturb a measurement once they use this share of the machine's CPU. A lower load changes a
 /// rate by less than the 15 % within which the advice treats rates as equal.
-const OTHER_LOAD_PERCENT: f64 = 15.0;
+pub(super) const OTHER_LOAD_PERCENT: f64 = 15.0;
 
 /// Whether other programs took CPU time that the catch-up would have used.
 pub(super) fn is_disturbed(cell: &CellResult) -> bool {

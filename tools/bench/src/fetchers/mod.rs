@@ -6,14 +6,18 @@
 //!
 //! In a *catch-up*, a follower with empty replicas copies a topic from two leaders. After all curves, a last
 //! measurement delays one leader, to show whether a slow leader holds back the other leader's partitions.
+//!
+//! With `--load`, `for_load.rs` runs the catch-ups instead.
 
 mod advice;
 mod cell;
+mod for_load;
 mod limit;
 mod markdown;
 mod page;
 mod plan;
 mod results;
+mod share;
 mod subject;
 mod text;
 mod threads;
@@ -48,6 +52,10 @@ const SLOW_TIME: Duration = Duration::from_secs(2);
 
 /// Measures every combination, prints the results and writes the HTML page.
 pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
+    if let Some(bytes_per_s) = args.load {
+        return for_load::run(args, bytes_per_s);
+    }
+
     // A path that cannot be written fails now, and not after minutes of measuring.
     if let Some(path) = &args.html {
         let opened = std::fs::File::options().append(true).create(true).open(path);
@@ -86,6 +94,13 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
 
 /// Starts the clusters, and measures one curve after another and then the slow leader.
 async fn measure(args: &Fetchers, cells: &[Cell]) -> Outcome<(Vec<CellResult>, SlowSource)> {
+    let other_load = threads::load_at_start().await;
+    if other_load >= limit::OTHER_LOAD_PERCENT {
+        errln!(
+            "warning: other programs use {other_load:.0} % of the machine, so there will be no advice where the CPU is the limit"
+        );
+    }
+
     let started = Instant::now();
     let default_budget = if args.kafka { DEFAULT_BUDGET_WITH_KAFKA } else { DEFAULT_BUDGET };
     let budget = args.time_budget.unwrap_or(default_budget);

@@ -66,6 +66,37 @@ pub(super) fn cells(args: &Fetchers) -> Outcome<Vec<Cell>> {
     Ok(cells)
 }
 
+/// Returns the one combination that `--load` is measured under, and the thread counts if the user has chosen them.
+pub(super) fn cell_for_load(args: &Fetchers) -> Outcome<(Cell, Vec<u16>)> {
+    fn only<T: Copy>(flag: &str, values: &[T]) -> Outcome<T> {
+        match values {
+            [value] => Ok(*value),
+            _ => Err(Failure::usage(format!("with --load, {flag} takes the one value of your cluster"))),
+        }
+    }
+
+    let count = |key| Outcome::Ok(configured_number(args, key, COUNTS)?.map(|count| count as u16));
+    let sizes = Vec::from_iter(args.sizes.iter().map(|size| size.response_bytes()));
+    let configured_size = configured_number(args, RESPONSE_BYTES_KEY, BYTES)?;
+    let cell = Cell {
+        threads: 1,
+        in_flight: only("--in-flight", &values_to_measure(count(IN_FLIGHT_KEY)?, &args.in_flight, &[1]))?,
+        rtt_ms: only("--rtt", &args.rtt)?,
+        partitions: only("--partitions", &args.partitions)?,
+        response_bytes: only(
+            "--sizes",
+            &values_to_measure(configured_size, &sizes, &[FetchSize::Default.response_bytes()]),
+        )?,
+        partition_bytes: configured_number(args, PARTITION_BYTES_KEY, BYTES)?
+            .unwrap_or(DEFAULT_PARTITION_BYTES),
+        spread: only(
+            "--spread",
+            &values_to_measure(configured_spread(args)?, &args.spread, &[ThreadSpread::Even]),
+        )?,
+    };
+    Ok((cell, values_to_measure(count(THREADS_KEY)?, &args.threads, &[])))
+}
+
 /// Returns the response limits to measure. If `--node-config` sets one, `--sizes default` means that limit.
 fn response_sizes(args: &Fetchers) -> Outcome<Vec<u64>> {
     let configured = configured_number(args, RESPONSE_BYTES_KEY, BYTES)?;

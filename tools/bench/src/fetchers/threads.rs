@@ -8,6 +8,7 @@ use minikafka_node::platform;
 /// The unit in which the kernel counts the time of each core.
 const TICK: Duration = Duration::from_millis(10);
 const LOAD_SAMPLE_TIME: Duration = Duration::from_millis(300);
+const START_SAMPLES: usize = 3;
 /// The clusters count as idle up to this percentage of all CPU time. Heartbeats and empty fetches take less.
 const IDLE_PERCENT: f64 = 10.0;
 const MAX_IDLE_WAIT: Duration = Duration::from_secs(10);
@@ -52,6 +53,16 @@ impl IdleLoad {
         let clusters = clusters.div_duration_f64(TICK).min(busy_ticks as f64);
         IdleLoad { clusters: percent(clusters), other_programs: percent(busy_ticks as f64 - clusters) }
     }
+}
+
+/// The share of the machine that other programs use before the benchmark starts, in percent. It is the lowest of
+/// a few samples, so that the end of a build does not count.
+pub(super) async fn load_at_start() -> f64 {
+    let mut lowest = f64::INFINITY;
+    for _ in 0..START_SAMPLES {
+        lowest = lowest.min(IdleLoad::sample(&[]).await.other_programs);
+    }
+    lowest
 }
 
 /// Waits until the clusters are idle, so that work left from one's last run does not slow down the other.
