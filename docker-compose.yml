@@ -52,6 +52,8 @@ x-cluster: &cluster
   KAFKA_CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS: ${MINIKAFKA_QUORUM_ELECTION_MS:-1000}
   KAFKA_REPLICA_LAG_TIME_MAX_MS: ${MINIKAFKA_LAG_MS:-30000}
   KAFKA_LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: ${MINIKAFKA_REBALANCE_SECONDS:-300}
+  # The threads with which a follower copies from each leader.
+  KAFKA_NUM_REPLICA_FETCHERS: ${MINIKAFKA_FETCHERS:-1}
   # Bootstrap servers for commands such as `docker compose exec kafka1 minikafka topic describe`.
   MINIKAFKA_BOOTSTRAP: kafka1:19092,kafka2:19092,kafka3:19092
 

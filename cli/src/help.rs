@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Start a cluster", &["up", "down", "ui"]),
     ("Write and read", &["topic", "produce", "consume", "group", "offsets"]),
-    ("Find out why", &["explain", "health", "clients", "log-dirs", "log", "api-versions"]),
+    ("Find out why", &["explain", "events", "health", "clients", "log-dirs", "log", "api-versions"]),
     ("Break it, and test an application", &["lab", "check", "run", "wait", "chaos", "bench"]),
     ("Administer", &["configs", "cluster", "partition", "leader", "quorum", "features"]),
     ("Run one node", &["broker", "controller", "node", "container"]),

@@ -45,6 +45,7 @@ const PANIC_EXIT_CODE: i32 = 101;
 fn main() -> ExitCode {
     minikafka_node::raise_malloc_thresholds();
     exit_on_panic();
+    commands::complete_if_asked();
 
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     if let Some(code) = minikafka_kafka_tools::run(words.iter().cloned()) {
@@ -160,6 +161,7 @@ fn run(command: &Command) -> Outcome {
         Command::Lab(args) => lab::run(args),
         Command::Check(args) => check::run(args).map(drop),
         Command::Wait(args) => wait::run(args),
+        Command::Events(args) => commands::events(args),
         Command::Clients(args) => commands::clients(args),
         Command::Ui(args) => args.supervisor.map_or_else(|| ui::run(args), ui_process::run),
         Command::Broker(args) => role::broker(args),

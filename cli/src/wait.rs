@@ -1,5 +1,6 @@
 //! `minikafka wait`: polls the cluster until a condition holds.
 
+mod partitions;
 mod safe_to_stop;
 
 use std::collections::BTreeSet;
@@ -49,6 +50,20 @@ pub(crate) fn run(args: &Wait) -> Outcome {
         let text = match &args.condition {
             WaitFor::Healthy(brokers) => {
                 poll_cluster(brokers, async |_, flags| check_healthy(flags).await).await
+            }
+            WaitFor::Isr { partitions, members, size, brokers } => {
+                let is_wanted = |state: &_| partitions::has_isr(state, members, *size);
+                poll_cluster(brokers, async |client, flags| {
+                    partitions::check(client, flags, partitions, is_wanted).await
+                })
+                .await
+            }
+            WaitFor::Leader { partitions, leader, not, brokers } => {
+                let is_wanted = |state: &_| partitions::has_leader(state, *leader, *not);
+                poll_cluster(brokers, async |client, flags| {
+                    partitions::check(client, flags, partitions, is_wanted).await
+                })
+                .await
             }
             WaitFor::SafeToStop { node, accept_permanent, lease, at, brokers } => {
                 return Box::pin(safe_to_stop::run(*node, at.as_deref(), *accept_permanent, *lease, brokers))
@@ -171,7 +186,7 @@ async fn check_no_lag(client: &Client, group: &str, topics: &[String]) -> Outcom
         return Ok(Err(format!("group {group} has no assignment and no offsets")));
     }
 
-    for topic in admin.describe_topics(&Vec::from_iter(topics)).await? {
+    for topic in admin.describe_topics(topics).await? {
         if let Some(error) = topic.error {
             return Ok(Err(format!("topic {}: {error}", topic.name)));
         }

@@ -59,6 +59,11 @@ impl DiagnosticsService {
         collect::clients(&self.connections()).await
     }
 
+    /// Collects the events of all nodes. `params` are those of the HTTP request.
+    pub(crate) async fn timeline(self, params: &BTreeMap<String, String>) -> Value {
+        serde_json::to_value(collect::timeline(&self.connections(), params).await).unwrap_or_default()
+    }
+
     /// Collects the trace of a write from all nodes.
     pub(crate) async fn trace(self, trace: TraceId) -> Value {
         let collected = collect::trace(&self.connections(), trace).await;
@@ -217,6 +222,12 @@ impl Witness for DiagnosticsService {
             NodeRequest::Query(NodeQuery::State(query)) => {
                 let controller = Some(DiagnosticsService::diagnostics(self, &query));
                 node_response(&NodeDiagnostics { broker: None, controller }, &self.security)
+            }
+            NodeRequest::Query(NodeQuery::Events(query)) => {
+                // This thread also serves heartbeats.
+                let events = self.shared.events.after(0, usize::MAX);
+                let selected = tokio::task::spawn_blocking(move || response(&query.select(&events))).await;
+                selected.map_err(|_| Status::unavailable("the controller is stopping"))?
             }
             NodeRequest::Command(NodeCommand::TakeLease(lease)) => {
                 response(&stop_leases.lock().take(clock.mono(), *id, &lease))

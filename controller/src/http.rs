@@ -98,6 +98,7 @@ impl HttpHandler for ControllerHttpHandler {
                 Box::pin(async move { Ok(diagnostics.explain(Query::parse(&params)?).await) })
             }
             DiagnosticQuery::Clients => Box::pin(async move { Ok(diagnostics.clients().await) }),
+            DiagnosticQuery::Timeline => Box::pin(async move { Ok(diagnostics.timeline(&params).await) }),
             DiagnosticQuery::SafeToStop => Box::pin(async move {
                 let verdict = diagnostics.safe_to_stop(&params).await.map_err(|error| error.to_string())?;
                 Ok(serde_json::to_value(verdict).unwrap_or_default())
@@ -113,7 +114,8 @@ impl HttpHandler for ControllerHttpHandler {
     fn watch(&self, request: &str) -> serde_json::Result<Value> {
         let request: WatchRequest = serde_json::from_str(request)?;
         let ControllerSettings { control, timers, .. } = &self.settings;
-        let PublishedState { quorum, active, sessions, image, .. } = &**self.shared.published.load();
+        let PublishedState { quorum, active, sessions, next_rebalance, image, .. } =
+            &**self.shared.published.load();
         let config = &self.diagnostics.config;
         let diagnostics = |query: &PartitionQuery| NodeDiagnostics {
             broker: None,
@@ -131,6 +133,7 @@ impl HttpHandler for ControllerHttpHandler {
             election_ms: ms(timers.election_timeout.max + timers.retry.max),
             fast_failover: self.settings.fast_failover(),
             sessions_ms: sessions.iter().filter_map(|(id, left)| left.map(|left| (id.0, ms(left)))).collect(),
+            rebalance_in_ms: next_rebalance.map(|at| ms(at.since(self.shared.clock.mono()))),
             metadata: Metadata::summarize(request.metadata_offset, image, config),
             partitions: request.evaluate(|query| Some(diagnostics(query))),
             default_unclean: image.default_replication_config(config, None).unclean_leader_election,

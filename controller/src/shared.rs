@@ -130,6 +130,8 @@ pub(crate) struct PublishedState {
     pub(crate) image: Image,
     /// The time remaining in each broker's session, while this controller is active.
     pub(crate) sessions: BTreeMap<BrokerId, Option<Duration>>,
+    /// When leaderships next move back to the preferred replicas, while this controller is active.
+    pub(crate) next_rebalance: Option<Mono>,
 }
 
 impl PublishedState {
@@ -154,6 +156,7 @@ impl PublishedState {
             stats: engine.stats(),
             image: engine.image().clone(),
             sessions,
+            next_rebalance: engine.control().next_rebalance(),
         }
     }
 }

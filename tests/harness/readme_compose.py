@@ -3,30 +3,31 @@
 import re
 
 from cluster import ROOT
-from manual_pages import commands
-
-BROKER_3_LEADS = r"Leader: 3\s+Replicas: 2,3,1\s+Isr: 3,1"
+from manual_pages import commands, shows
 
 
 def readme_commands():
-    """The arguments of each `docker compose`, without the variables before it."""
-    lines = (line for line, _ in commands(ROOT / "README.md"))
-    matches = (re.fullmatch(r"(?:\w+=\w+ )*docker compose (.*)", line) for line in lines)
-    return [match[1].split() for match in matches if match]
+    """Each command with `docker compose`, and the output that the README shows for it."""
+    return [step for step in commands(ROOT / "README.md") if "docker compose " in step[0]]
 
 
-def run_readmes_block(compose, commands, within=180):
+def run_readmes_block(compose, steps, within=180):
     """Returns what the commands have printed, and the log of a broker."""
-    first, *others = commands
+
+    def run(command, shown):
+        code, printed = compose.run("bash", "-c", command, within=within)
+        assert shows(shown, printed) if shown else code == 0, f"$ {command}\n{printed[-4000:]}"
+        return printed
+
+    first, *others = steps
     try:
-        printed = compose(*first, within=within)
+        printed = run(*first)
         processes = compose("top")
         log = compose("logs", "kafka1")
-        printed += "".join(compose(*words) for words in others)
+        printed += "".join(run(*step) for step in others)
     finally:
         compose.__exit__()
 
     nodes = sorted(re.findall(r"/usr/bin/(minikafka.*?) --config", processes))
     assert nodes == ["minikafka-broker"] * 3 + ["minikafka-controller"] * 3, processes
-    assert re.search(BROKER_3_LEADS, printed), printed[-4000:]
     return printed, log

@@ -74,7 +74,7 @@ pub(crate) enum Configs {
 #[group(id = "entity", multiple = false)]
 pub(crate) struct ConfigEntity {
     /// Select a topic; the name may also be given as the first argument
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "TOPIC")]
     pub(crate) topic: Option<String>,
     /// Select one broker
     #[arg(long, value_name = "ID")]
@@ -165,7 +165,8 @@ pub(crate) struct QuorumArgs {
 pub(crate) struct Offsets {
     #[command(flatten)]
     pub(crate) topics: TopicNames,
-    /// Look up one position: beginning, end, -N (N records before the end) or @MS (a Unix time)
+    /// Look up one position: beginning, end, -N (N records before the end), a time such as 2027-01-08T09:30,
+    /// a time ago such as -5m, or @MS (a Unix time)
     #[arg(long, value_name = "POSITION", value_parser = position, allow_hyphen_values = true)]
     pub(crate) at: Option<Position>,
     #[command(flatten)]

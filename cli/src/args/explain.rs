@@ -121,6 +121,26 @@ pub(crate) struct Clients {
     pub(crate) output: Output,
 }
 
+/// Print the fencings, elections, ISR changes, truncations and refusals of all nodes as one timeline
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Each node keeps its latest events in memory. Times are in UTC, by each node's own clock.
+
+Examples:
+  minikafka events
+  minikafka events orders -b localhost:9092 -o json"
+)]
+pub(crate) struct Events {
+    /// Show only this topic beside the events of nodes [default: all but the internal topics]
+    #[arg(value_name = "TOPIC")]
+    pub(crate) topic: Option<String>,
+    #[command(flatten)]
+    pub(crate) target: QueryTarget,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
 /// Flags that select the node to query.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct QueryTarget {

@@ -58,7 +58,8 @@ pub(crate) struct GroupReset {
     /// Partition number; may be repeated [default: all]
     #[arg(short, long, value_name = "N", requires = "topic")]
     pub(crate) partition: Vec<i32>,
-    /// New position: beginning, end, an offset, -N (N records before the end) or @MS (a Unix time)
+    /// New position: beginning, end, an offset, -N (N records before the end), a time such as
+    /// 2027-01-08T09:30, a time ago such as -5m, or @MS (a Unix time)
     #[arg(long, value_name = "POSITION", value_parser = position, allow_hyphen_values = true)]
     pub(crate) to: Option<Position>,
     /// Move the committed offsets forwards or, if negative, backwards

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use minikafka_command::{Output, duration};
+use minikafka_command::{Output, byte_rate, duration};
 
 pub(crate) const DEFAULT_DATA_DIR: &str = "minikafka-data";
 /// The default address of the web UI.
@@ -93,7 +93,7 @@ pub(crate) enum LabCommand {
         #[arg(long, value_name = "TIME", value_parser = duration)]
         delay: Option<Duration>,
         /// Bytes per second in each direction, such as 500, 64kB or 1MiB. All fetcher threads share them
-        #[arg(long, value_name = "BYTES", value_parser = bytes_per_second)]
+        #[arg(long, value_name = "BYTES", value_parser = byte_rate)]
         rate: Option<u64>,
     },
     /// Stop the fetcher threads of a broker
@@ -386,25 +386,6 @@ fn broker_id(text: &str) -> Result<i32, &'static str> {
         NodeName::Node(id) => Ok(id),
         NodeName::Controller(_) => Err("expected a broker such as 2 or kafka2, not a controller"),
     }
-}
-
-/// Parses a rate such as `500`, `64kB` or `1.5MiB/s`.
-fn bytes_per_second(text: &str) -> Result<u64, &'static str> {
-    const EXPECTED: &str = "expected bytes per second, such as 500, 64kB or 1.5MiB; bits are not accepted";
-    let text = text.strip_suffix("/s").unwrap_or(text);
-    let (number, unit) = text.split_at(text.find(|it: char| it.is_alphabetic()).unwrap_or(text.len()));
-    let factor: u32 = match unit {
-        "" | "B" => 1,
-        "k" | "K" | "kB" | "KB" => 1000,
-        "M" | "MB" => 1_000_000,
-        "G" | "GB" => 1_000_000_000,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        _ => return Err(EXPECTED),
-    };
-    let number: f64 = number.trim().parse().map_err(|_| EXPECTED)?;
-    Ok((number * f64::from(factor)).round() as u64)
 }
 
 /// Checks and normalises `TOPIC:PARTITION`.

@@ -30,7 +30,7 @@ pub(crate) use admin::{
 pub(crate) use chaos::Chaos;
 pub(crate) use check::{Check, Guarantee};
 pub(crate) use cluster::{Cluster, ClusterBalance, ClusterDrain, ClusterInfo, ClusterRemove, MoveOptions};
-pub(crate) use explain::{Clients, Explain, QueryTarget};
+pub(crate) use explain::{Clients, Events, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{
     DEFAULT_DATA_DIR, DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, LabScenario,
@@ -43,7 +43,7 @@ pub(crate) use schemas::SchemaSources;
 pub(crate) use schemas::needs_schema;
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position, topic_and_partitions};
-pub(crate) use wait::{Brokers, Wait, WaitFor};
+pub(crate) use wait::{Brokers, Partitions, Wait, WaitFor, WantedLeader};
 
 /// The default HTTP address of a node in a container, which its health check uses.
 pub(crate) const CONTAINER_HTTP: &str = "127.0.0.1:9644";
@@ -95,6 +95,7 @@ pub(crate) enum Command {
     /// Check whether a local node is ready or a cluster is healthy (exit code 10 if it is not)
     Health(Health),
     Explain(Explain),
+    Events(Events),
     Clients(Clients),
     /// Create, list, describe, watch, alter and delete topics
     #[command(subcommand)]
@@ -138,7 +139,7 @@ pub(crate) enum Command {
     /// Print a shell completion script
     #[command(after_help = "Examples:
   source <(minikafka completions bash)
-  minikafka completions zsh > ~/.zfunc/_minikafka
+  source <(minikafka completions zsh)
   minikafka completions fish > ~/.config/fish/completions/minikafka.fish")]
     Completions {
         /// Shell to generate the script for
@@ -445,7 +446,7 @@ Examples:
   minikafka consume orders --group billing --from beginning
   minikafka consume orders -p 0 --from 100 --to 200 -f '%p:%o %k=%s\\n'
   minikafka consume orders --schema-registry http://localhost:8081
-  minikafka consume orders --from @1793612345000 -o json --max 10")]
+  minikafka consume orders --from -1h --to -5m -o json")]
 pub(crate) struct Consume {
     #[command(flatten)]
     pub(crate) topic: TopicName,
@@ -455,8 +456,9 @@ pub(crate) struct Consume {
     /// Join this group and commit the printed records; --from applies to partitions without an offset
     #[arg(short, long, value_name = "GROUP", conflicts_with_all = ["partition", "to"])]
     pub(crate) group: Option<String>,
-    /// Start position: beginning, end, an offset, -N (N records before the end) or @MS (a Unix time)
-    /// [default: end, unless auto.offset.reset is earliest]
+    /// Start position: beginning, end, an offset, -N (N records before the end), a time such as
+    /// 2027-01-08T09:30, a time ago such as -5m, or @MS (a Unix time) [default: end; beginning if --to is a time
+    /// or auto.offset.reset is earliest]
     #[arg(
         long,
         value_name = "POSITION",
@@ -464,8 +466,8 @@ pub(crate) struct Consume {
         allow_hyphen_values = true
     )]
     pub(crate) from: Option<Position>,
-    /// Stop before this position: an offset, or end for the current end offset
-    #[arg(long, value_name = "POSITION", value_parser = position)]
+    /// Stop before this position: an offset, end for the current end offset, or a time as for --from
+    #[arg(long, value_name = "POSITION", value_parser = position, allow_hyphen_values = true)]
     pub(crate) to: Option<Position>,
     /// Exit at the end of all partitions
     #[arg(short, long)]
@@ -526,6 +528,7 @@ impl Command {
         let json = match self {
             Command::Lab(args) => return args.output,
             Command::Explain(args) => return args.output,
+            Command::Events(args) => return args.output,
             Command::Clients(args) => return args.output,
             Command::Check(args) => return args.output,
             Command::Wait(args) => return args.output(),
@@ -579,6 +582,7 @@ impl Command {
             | Command::Lab(_)
             | Command::Check(_)
             | Command::Wait(_)
+            | Command::Events(_)
             | Command::Clients(_)
             | Command::Explain(_)
             | Command::Log(_)
@@ -636,6 +640,21 @@ mod tests {
         for other_unit in ["@1793612345", "@1793612345000000", "@1793612345000000000"] {
             assert!(position(other_unit).unwrap_err().ends_with("write @1793612345000"), "{other_unit}");
         }
+        for time in ["2026-11-02T09:39:05Z", "2026-11-02 17:39:05+08:00", "2026-11-02T09:39:05.000Z"] {
+            assert_eq!(position(time), Ok(Position::Time(1_793_612_345_000)), "{time}");
+        }
+        assert_eq!(position("1960-01-01"), Ok(Position::Time(0)));
+        for (ago, minutes) in [("-5m", 5), ("-1h30m", 90), ("-2d", 2880), ("5 minutes ago", 5), ("-PT5M", 5)]
+        {
+            let time_ago = || jiff::Timestamp::now().as_millisecond() - minutes * 60_000;
+            let (earliest, found) = (time_ago(), position(ago));
+            assert!(
+                matches!(found, Ok(Position::Time(time)) if (earliest..=time_ago()).contains(&time)),
+                "{ago}"
+            );
+        }
+        assert!(position("5m").unwrap_err().ends_with("write -5m"));
+        assert!(position("2026-13-02").unwrap_err().contains("month"));
         assert_eq!(position("12"), Ok(Position::Offset(12)));
         assert!(position("middle").is_err() && position("--5").is_err());
         assert_eq!(assignment("1:2,2:1"), Ok(Assignment(vec![vec![1, 2], vec![2, 1]])));

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use jiff::{Span, SpanRelativeTo, Timestamp};
 use minikafka_command::duration;
 
 /// One topic, given by position or with `--topic`.
@@ -64,19 +67,44 @@ pub(super) fn assignment(text: &str) -> Result<Assignment, String> {
     partitions.map(Assignment).map_err(|_| "expected broker ids such as 1:2:3,2:3:1".to_owned())
 }
 
-/// Parses `beginning`, `end`, an offset, `-N` (records before the end) or `@MS` (a Unix time).
+/// Parses `beginning`, `end`, an offset, `-N` (records before the end), `@MS` (a Unix time), an ISO 8601 time or a
+/// duration ago.
 pub(super) fn position(text: &str) -> Result<Position, String> {
-    let invalid = || "expected beginning, end, an offset, -N or @MS".to_owned();
-    match text {
-        "beginning" | "earliest" | "start" => Ok(Position::Beginning),
-        "end" | "latest" => Ok(Position::End),
-        _ => match (text.strip_prefix('@'), text.strip_prefix('-')) {
-            (Some(time), _) => time.parse().map_err(|_| invalid()).and_then(unix_millis).map(Position::Time),
-            (_, Some(before)) if before.starts_with('-') => Err(invalid()),
-            (_, Some(before)) => before.parse().map(Position::BeforeEnd).map_err(|_| invalid()),
-            _ => text.parse().map(Position::Offset).map_err(|_| invalid()),
-        },
+    let invalid = || {
+        "expected beginning, end, an offset, -N, a time such as 2027-01-08T09:30, a time ago such as -5m, or @MS"
+            .to_owned()
+    };
+    let is_number = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
+    let starts_with_year = text.split_once('-').is_some_and(|(year, _)| year.len() == 4 && is_number(year));
+
+    let millis = match text {
+        "beginning" | "earliest" | "start" => return Ok(Position::Beginning),
+        "end" | "latest" => return Ok(Position::End),
+        _ if let Some(count) = text.strip_prefix('-').filter(|count| is_number(count)) => {
+            return count.parse().map(Position::BeforeEnd).map_err(|_| invalid());
+        }
+        _ if let Ok(offset) = text.parse() => return Ok(Position::Offset(offset)),
+        _ if let Some(time) = text.strip_prefix('@') => unix_millis(time.parse().map_err(|_| invalid())?)?,
+        _ if let Ok(time) = text.parse::<Timestamp>() => time.as_millisecond(),
+        _ if starts_with_year => local_time(text).map_err(|error| error.to_string())?.as_millisecond(),
+        _ => time_ago(text.parse().map_err(|_| invalid())?)?.as_millisecond(),
+    };
+    // In a request, a negative time means the start or the end of the log.
+    Ok(Position::Time(millis.max(0)))
+}
+
+/// Reads a date or a time without an offset, which ISO 8601 defines as local.
+fn local_time(text: &str) -> Result<Timestamp, jiff::Error> {
+    TimeZone::system().to_timestamp(text.parse::<DateTime>()?)
+}
+
+fn time_ago(span: Span) -> Result<Timestamp, String> {
+    if span.is_positive() {
+        return Err(format!("a time ago has a minus sign; write -{span:#}"));
     }
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours());
+    let duration = duration.map_err(|_| "months and years vary in length; write days, such as -30d")?;
+    Timestamp::now().checked_add(duration).map_err(|error| error.to_string())
 }
 
 /// Refuses a time in another unit, which would silently select the start or the end of the log. As milliseconds,

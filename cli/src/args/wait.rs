@@ -11,12 +11,14 @@ use super::LabAddress;
 /// Replaces the help of the shared `--timeout` flag, which names the defaults of other commands.
 const TIMEOUT_HELP: &str = "How long to wait [default: 60s]";
 
-/// Wait for a healthy cluster, a safe stop, a stable group, zero lag or a rule's hits (exit code 5 after a timeout)
+/// Wait for health, an ISR, a leader, a safe stop, a stable group, zero lag or a rule's hits (exit code 5 after a timeout)
 #[derive(Debug, Args)]
 #[command(after_help = "The default --timeout is 60s.
 
 Examples:
   minikafka wait healthy
+  minikafka wait isr orders:0 --size 1
+  minikafka wait leader orders --not 2
   minikafka wait safe-to-stop 2 --timeout 10m
   minikafka wait stable billing --members 2
   minikafka wait lag billing --topic orders --timeout 2m
@@ -31,6 +33,36 @@ pub(crate) enum WaitFor {
     /// All nodes serve and report no problem, and every replica is in sync
     #[command(mut_arg("timeout", |arg| arg.help(TIMEOUT_HELP)))]
     Healthy(Brokers),
+    /// The leader of each partition has this ISR
+    #[command(mut_arg("timeout", |arg| arg.help(TIMEOUT_HELP)))]
+    Isr {
+        /// A topic for all its partitions, or one partition
+        #[arg(value_name = "TOPIC[:PARTITION]", value_parser = partitions)]
+        partitions: Partitions,
+        /// The ids of its members, in any order [default: all replicas]
+        #[arg(value_name = "ID,..", value_delimiter = ',', conflicts_with = "size")]
+        members: Vec<i32>,
+        /// The number of its members, whichever they are
+        #[arg(long, value_name = "N")]
+        size: Option<usize>,
+        #[command(flatten)]
+        brokers: Brokers,
+    },
+    /// Each partition has a leader that responds, or has none
+    #[command(mut_arg("timeout", |arg| arg.help(TIMEOUT_HELP)))]
+    Leader {
+        /// A topic for all its partitions, or one partition
+        #[arg(value_name = "TOPIC[:PARTITION]", value_parser = partitions)]
+        partitions: Partitions,
+        /// A broker id, preferred or none [default: any broker]
+        #[arg(value_name = "LEADER", value_parser = leader, conflicts_with = "not")]
+        leader: Option<WantedLeader>,
+        /// Any broker but this one
+        #[arg(long, value_name = "ID")]
+        not: Option<i32>,
+        #[command(flatten)]
+        brokers: Brokers,
+    },
     /// Stopping a node would not lose the controller quorum, a leader or a minimum ISR
     #[command(mut_arg("timeout", |arg| {
         arg.value_parser(duration_or_zero).help("How long to wait; 0s checks once [default: 60s]")
@@ -100,6 +132,38 @@ pub(crate) struct Brokers {
     pub(crate) connection: Connection,
 }
 
+/// One partition of a topic, or all.
+#[derive(Debug, Clone)]
+pub(crate) struct Partitions {
+    pub(crate) topic: String,
+    pub(crate) index: Option<i32>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum WantedLeader {
+    Broker(i32),
+    Preferred,
+    None,
+}
+
+fn partitions(text: &str) -> Result<Partitions, &'static str> {
+    let (topic, index) = text.split_once(':').map_or((text, None), |(topic, index)| (topic, Some(index)));
+    match index.map(str::parse).transpose() {
+        Ok(index @ (None | Some(0..))) if !topic.is_empty() => {
+            Ok(Partitions { topic: topic.to_owned(), index })
+        }
+        _ => Err("expected a topic such as orders, or a partition such as orders:0"),
+    }
+}
+
+fn leader(text: &str) -> Result<WantedLeader, &'static str> {
+    match text {
+        "preferred" => Ok(WantedLeader::Preferred),
+        "none" => Ok(WantedLeader::None),
+        id => id.parse().map(WantedLeader::Broker).map_err(|_| "expected a broker id, preferred or none"),
+    }
+}
+
 fn duration_or_zero(text: &str) -> Result<Duration, String> {
     if matches!(text, "0" | "0ms" | "0s" | "0m" | "0h") { Ok(Duration::ZERO) } else { duration(text) }
 }
@@ -108,6 +172,8 @@ impl Wait {
     pub(crate) fn output(&self) -> Output {
         match &self.condition {
             WaitFor::Healthy(brokers)
+            | WaitFor::Isr { brokers, .. }
+            | WaitFor::Leader { brokers, .. }
             | WaitFor::SafeToStop { brokers, .. }
             | WaitFor::Stable { brokers, .. }
             | WaitFor::Lag { brokers, .. } => brokers.connection.output,

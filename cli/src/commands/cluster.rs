@@ -1,10 +1,12 @@
-//! `minikafka cluster info`: shows the cluster id, the brokers and the release of each node.
+//! `minikafka cluster info`: shows the cluster id, the active controller and the brokers, and the nodes'
+//! releases during an upgrade.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, future, stream};
-use minikafka_client::{ClusterDescription, ClusterNode};
-use minikafka_command::{Connection, Outcome, Output, connect, print_line, printable, run};
+use minikafka_client::{Admin, ClusterDescription, ClusterNode, Error};
+use minikafka_command::{Connection, Outcome, Output, connect, print_line, run};
 use minikafka_model::BrokerId;
 use minikafka_node::ClusterVersions;
 use serde_json::{Value, json};
@@ -13,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use crate::args::ClusterInfo;
 use crate::table::Table;
 
-/// How long to wait for the nodes' versions. After that, the output leaves them out.
+/// How long to wait for the nodes' versions and the active controller. After that, the output leaves them out.
 const VERSIONS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many brokers are asked at once, so that one paused broker does not delay the result.
 const CONCURRENT_QUERIES: usize = 3;
@@ -25,16 +27,31 @@ pub(crate) fn info(args: &ClusterInfo) -> Outcome {
         let client = connect(&args.connection, &[]).await?;
         let cluster = client.admin().describe_cluster().await?;
         let left = args.connection.timeout.unwrap_or(Duration::MAX).saturating_sub(started.elapsed());
-        let versions =
-            timeout(left.min(VERSIONS_TIMEOUT), versions(&args.connection, &cluster)).await.ok().flatten();
+        let admin = client.admin();
+        let limit = left.min(VERSIONS_TIMEOUT);
+        let (versions, active) = tokio::join!(
+            timeout(limit, versions(&args.connection, &cluster)),
+            timeout(limit, active_controller(&admin, &cluster))
+        );
+        let versions = versions.ok().flatten();
+        let active = active.ok().flatten();
         print_line(&match args.connection.output {
             Output::Table => {
-                table(&cluster, versions.as_ref())
-                    + &versions.as_ref().map(versions_table).unwrap_or_default()
+                table(&cluster, active, versions.as_ref())
+                    + &versions.as_ref().map(versions_text).unwrap_or_default()
             }
-            Output::Json => to_json(&cluster, versions.as_ref()).to_string(),
+            Output::Json => to_json(&cluster, active, versions.as_ref()).to_string(),
         })
     })
+}
+
+/// The leader of the quorum. The controller that a broker names is just some broker, except with ZooKeeper.
+async fn active_controller(admin: &Admin, cluster: &ClusterDescription) -> Option<i32> {
+    match admin.describe_quorum().await {
+        Ok(quorum) => quorum.leader.map(|id| id.0),
+        Err(Error::Unsupported { .. }) => cluster.controller.map(|id| id.0),
+        Err(_) => None,
+    }
 }
 
 /// Asks the brokers for the versions of all nodes, and returns the first response. Every unfenced broker is
@@ -56,6 +73,17 @@ pub(crate) async fn versions(
     stream::iter(queries).buffer_unordered(CONCURRENT_QUERIES).filter_map(future::ready).next().await
 }
 
+/// The releases and levels if an upgrade is under way, and otherwise only the nodes of which that is not known.
+fn versions_text(versions: &ClusterVersions) -> String {
+    let releases = BTreeSet::from_iter(versions.nodes.iter().filter_map(|node| node.release.as_ref()));
+    let is_finalized = versions.nodes.iter().all(|node| node.max_level <= Some(versions.finalized_level));
+    if releases.len() > 1 || !is_finalized {
+        return versions_table(versions);
+    }
+    let silent = Vec::from_iter(versions.nodes.iter().filter(|it| it.release.is_none()).map(|it| &*it.node));
+    if silent.is_empty() { String::new() } else { format!("\nNo response: {}", silent.join(", ")) }
+}
+
 fn versions_table(versions: &ClusterVersions) -> String {
     let mut table = Table::new(["NODE", "RELEASE", "HIGHEST LEVEL"]);
     for node in &versions.nodes {
@@ -65,9 +93,7 @@ fn versions_table(versions: &ClusterVersions) -> String {
         };
         table.add_row([node.node.as_str(), release, level.as_str()]);
     }
-    let founding =
-        versions.founding.as_ref().map(|id| format!("Founding: {}\n", printable(id))).unwrap_or_default();
-    format!("\n\n{founding}Finalized minikafka.version: {}\n{}", versions.finalized_level, table.render())
+    format!("\n\nFinalized minikafka.version: {}\n{}", versions.finalized_level, table.render())
 }
 
 fn state(node: &ClusterNode) -> &'static str {
@@ -83,7 +109,7 @@ fn is_cordoned(id: BrokerId, versions: Option<&ClusterVersions>) -> Option<bool>
     Some(versions?.cordoned.contains(&id.0))
 }
 
-fn table(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> String {
+fn table(cluster: &ClusterDescription, active: Option<i32>, versions: Option<&ClusterVersions>) -> String {
     let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE"]);
     for (id, node) in &cluster.nodes {
         let cordon = if is_cordoned(*id, versions) == Some(true) { ", cordoned" } else { "" };
@@ -94,10 +120,15 @@ fn table(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> St
             format!("{}{cordon}", state(node)),
         ]);
     }
-    format!("Cluster: {}\n{}", cluster.cluster_id.as_deref().unwrap_or("unknown"), table.render())
+    let active = active.map_or_else(|| "none has answered".to_owned(), |id| id.to_string());
+    format!(
+        "Cluster: {}\nActive controller: {active}\n{}",
+        cluster.cluster_id.as_deref().unwrap_or("unknown"),
+        table.render()
+    )
 }
 
-fn to_json(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> Value {
+fn to_json(cluster: &ClusterDescription, active: Option<i32>, versions: Option<&ClusterVersions>) -> Value {
     let brokers: Vec<Value> = cluster
         .nodes
         .iter()
@@ -115,6 +146,7 @@ fn to_json(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> 
         "schema": 1,
         "cluster_id": cluster.cluster_id,
         "controller": cluster.controller.map(|id| id.0),
+        "active_controller": active,
         "brokers": brokers,
         "versions": versions,
     })

@@ -1,14 +1,112 @@
-//! `minikafka completions`: prints a shell completion script.
+//! `minikafka completions`: prints a script with which the shell calls this program for each completion.
+//!
+//! clap completes commands and flags. Topics and groups come from the cluster that the typed flags name.
 
-use clap::CommandFactory;
-use clap_complete::Shell;
-use minikafka_command::{Outcome, print_line};
+use std::ffi::OsStr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::parser::ValueSource;
+use clap::{Arg, Command, CommandFactory};
+use clap_complete::env::Shells;
+use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell};
+use minikafka_client::{Admin, Error};
+use minikafka_command::{BOOTSTRAP, Connection, Failure, Outcome, Output, connect, print_line, run};
 
 use crate::args::Arguments;
 
+/// The variable in which the script names its shell.
+const VARIABLE: &str = "MINIKAFKA_COMPLETE";
+/// How long the prompt may wait for the cluster.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The commands whose topics are not in the cluster yet.
+const WITH_NEW_TOPICS: [&str; 2] = ["create", "check"];
+
 pub(crate) fn completions(shell: Shell) -> Outcome {
-    // The generator panics on a write error, such as a closed pipe, so it writes to memory.
+    let shells = Shells::builtins();
+    let completer = shells.completer(&shell.to_string());
+    let completer = completer.ok_or_else(|| Failure::usage(format!("{shell} has no completion")))?;
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Arguments::command(), "minikafka", &mut script);
+    completer
+        .write_registration(VARIABLE, "minikafka", "minikafka", "minikafka", &mut script)
+        .map_err(Failure::error)?;
     print_line(&String::from_utf8_lossy(&script))
+}
+
+/// Prints the completions and exits, if the script has started this process.
+pub(crate) fn complete_if_asked() {
+    CompleteEnv::with_factory(|| with_names(Arguments::command())).var(VARIABLE).complete();
+}
+
+/// Adds a completer to every argument that takes a topic or a group, as its value name shows.
+fn with_names(command: Command) -> Command {
+    if WITH_NEW_TOPICS.contains(&command.get_name()) {
+        return command;
+    }
+    let with_completer = |arg: Arg| match arg.get_value_names().and_then(<[_]>::first) {
+        Some(name) if name.contains("TOPIC") => arg.add(ArgValueCompleter::new(topics)),
+        // The first of the words of `configs set` and `unset` may be a topic.
+        _ if arg.is_positional() && matches!(arg.get_id().as_str(), "values" | "keys") => {
+            arg.add(ArgValueCompleter::new(topics))
+        }
+        Some(name) if name == "GROUP" => arg.add(ArgValueCompleter::new(groups)),
+        _ => arg,
+    };
+    command.mut_args(with_completer).mut_subcommands(with_names)
+}
+
+fn topics(typed: &OsStr) -> Vec<CompletionCandidate> {
+    candidates(typed, async |admin| admin.list_topics().await)
+}
+
+fn groups(typed: &OsStr) -> Vec<CompletionCandidate> {
+    candidates(typed, async |admin| Ok(admin.list_groups().await?.into_iter().map(|it| it.id).collect()))
+}
+
+/// The names that begin with `typed`. There are none if the cluster does not answer.
+fn candidates(
+    typed: &OsStr,
+    list: impl AsyncFnOnce(Admin) -> Result<Vec<String>, Error>,
+) -> Vec<CompletionCandidate> {
+    let listing = async { Outcome::Ok(list(connect(&typed_connection(), &[]).await?.admin()).await?) };
+    let names = run(async { tokio::time::timeout(TIMEOUT, listing).await.map_err(Failure::error)? });
+
+    // Any client can name a group, and bash inserts a candidate without quotes.
+    let is_plain = |name: &String| name.chars().all(|it| it.is_alphanumeric() || "._-".contains(it));
+    let typed = typed.to_string_lossy();
+    let names =
+        names.unwrap_or_default().into_iter().filter(|name| name.starts_with(&*typed)).filter(is_plain);
+    names.map(|name| CompletionCandidate::new(&name).hide(name.starts_with("__"))).collect()
+}
+
+/// The connection flags on the line that is being completed, with their variables and defaults.
+fn typed_connection() -> Connection {
+    let line = std::env::args_os().skip_while(|word| word != "--").skip(1);
+    let mut words = Vec::<String>::new();
+    for word in line.map(|word| word.to_string_lossy().into_owned()) {
+        // bash passes `host:9092` as three words.
+        match words.last_mut() {
+            Some(last) if word == ":" || word == "=" || last.ends_with([':', '=']) => last.push_str(&word),
+            _ => words.push(word),
+        }
+    }
+
+    let parsed = Arguments::command().ignore_errors(true).try_get_matches_from(words).unwrap_or_default();
+    let mut matches = &parsed;
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let bootstrap = matches.try_get_one::<String>("bootstrap").ok().flatten();
+    if bootstrap.is_none() || matches.value_source("bootstrap") == Some(ValueSource::DefaultValue) {
+        minikafka_command::allow_local_cluster();
+    }
+
+    let set = matches.try_get_many::<(String, String)>("set").ok().flatten();
+    Connection {
+        bootstrap: bootstrap.map_or(BOOTSTRAP, String::as_str).to_owned(),
+        timeout: Some(TIMEOUT),
+        set: set.into_iter().flatten().cloned().collect(),
+        command_config: matches.try_get_one::<PathBuf>("command_config").ok().flatten().cloned(),
+        output: Output::Table,
+    }
 }

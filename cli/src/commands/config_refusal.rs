@@ -61,7 +61,7 @@ fn how_to_set_at_start(key: &str, change: &ConfigChange) -> String {
 
 /// Returns the values that lead from `current` to `wanted`, where each step at most halves or doubles the
 /// value. From 1 to 7, they are 2, 4 and 7.
-fn steps(mut current: u32, wanted: u32) -> Vec<u32> {
+pub(super) fn steps(mut current: u32, wanted: u32) -> Vec<u32> {
     let mut steps = Vec::new();
     while current != wanted {
         // Doubling 0 would make no progress, so the step from 0 may go to 1.

@@ -6,7 +6,7 @@ use minikafka_model::BrokerId;
 use minikafka_model::config::redacted;
 use serde_json::{Value, json};
 
-use super::{config_refusal, warnings};
+use super::{config_refusal, fetcher_steps, warnings};
 use crate::args::{ConfigEntity, Configs, ConfigsDescribe};
 use crate::table::Table;
 
@@ -132,7 +132,7 @@ async fn change(
     }
 
     let client = connect(connection, &[]).await?;
-    let altered = client.admin().alter_configs(&resource, changes, validate_only).await;
+    let altered = fetcher_steps::alter(&client.admin(), &resource, changes, validate_only).await;
     altered.map_err(|error| config_refusal::explain(error, &resource, changes))?;
 
     let warn = async {

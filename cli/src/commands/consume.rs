@@ -27,8 +27,8 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(30);
 /// Consumes until a limit from the flags is reached or the user interrupts.
 pub(crate) fn consume(args: &Consume) -> Outcome {
     let printer = printer(args)?;
-    if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_) | Position::Time(_))) {
-        return Err(Failure::usage("--to takes end or an offset"));
+    if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_))) {
+        return Err(Failure::usage("--to takes end, an offset or a time"));
     }
     if let Some(group) = &args.group {
         return run_member(LEAVE_GRACE, async |interrupts| {
@@ -81,11 +81,12 @@ fn printer(args: &Consume) -> Outcome<Printer> {
     )
 }
 
-/// Returns the position of `--from`, or else the one that the user's `auto.offset.reset` stands for.
+/// Returns the position of `--from`, or else the one that `--to` or the user's `auto.offset.reset` implies.
 fn start_position(args: &Consume) -> Position {
     args.from.unwrap_or_else(|| {
         match args.connection.setting("auto.offset.reset").map(|it| it.trim().to_lowercase()).as_deref() {
             Some("earliest" | "smallest" | "beginning") => Position::Beginning,
+            _ if matches!(args.to, Some(Position::Time(_))) => Position::Beginning,
             _ => Position::End,
         }
     })
@@ -142,7 +143,7 @@ fn open_transactions(args: &Consume, client: &Client, partitions: &[i32]) -> Opt
 }
 
 fn reads_to_end(args: &Consume) -> bool {
-    args.exit_eof || args.to == Some(Position::End)
+    args.exit_eof || matches!(args.to, Some(Position::End | Position::Time(_)))
 }
 
 fn read_options<'a>(args: &'a Consume, client: &'a Client, printer: &'a Printer) -> Reading<'a> {
@@ -161,7 +162,7 @@ fn read_options<'a>(args: &'a Consume, client: &'a Client, printer: &'a Printer)
 async fn assign_new_partitions(admin: Admin, topic: String, positions: Positions) {
     loop {
         tokio::time::sleep(DISCOVERY_INTERVAL).await;
-        let Ok(found) = admin.describe_topics(std::slice::from_ref(&topic)).await else { continue };
+        let Ok(found) = admin.describe_topics([&topic]).await else { continue };
         let count = found.first().map_or(0, |it| it.partitions.len());
         for partition in positions.assigned().len()..count {
             positions.assign(&topic, partition as i32, Start::Earliest);
@@ -275,7 +276,7 @@ async fn failure_with_offset_range(args: &Consume, client: &Client, error: Error
 
 /// Returns the partitions of `--partition`, or else all of the topic's. Fails if one does not exist.
 async fn selected_partitions(args: &Consume, client: &Client) -> Outcome<Vec<i32>> {
-    let topics = client.admin().describe_topics(std::slice::from_ref(args.topic.name())).await?;
+    let topics = client.admin().describe_topics([args.topic.name()]).await?;
     let topic =
         topics.into_iter().next().ok_or_else(|| Failure::error("the broker's response omits the topic"))?;
     match topic.error {
@@ -304,6 +305,7 @@ async fn selected_partitions(args: &Consume, client: &Client) -> Outcome<Vec<i32
     }
 }
 
+/// Looks offsets up. A lookup by time leaves out the partitions whose records are all older.
 async fn list_offsets(
     args: &Consume,
     client: &Client,
@@ -314,7 +316,7 @@ async fn list_offsets(
         partitions.iter().map(|partition| (args.topic.name().clone(), *partition, spec)).collect();
     let mut found = BTreeMap::new();
     for ((_, partition), result) in client.admin().list_offsets(&wanted).await {
-        found.insert(partition, result?.offset.unwrap_or(Offset::ZERO));
+        found.extend(result?.offset.map(|offset| (partition, offset)));
     }
     Ok(found)
 }
@@ -346,6 +348,16 @@ async fn end_offsets(args: &Consume, client: &Client, partitions: &[i32]) -> Out
         Some(Position::End) => list_offsets(args, client, partitions, OffsetSpec::Latest).await,
         Some(Position::Offset(offset)) => {
             Ok(partitions.iter().map(|partition| (*partition, Offset(offset))).collect())
+        }
+        Some(Position::Time(millis)) => {
+            // The ends come first, so that a record that arrives between the two lookups is not read.
+            let mut ends = list_offsets(args, client, partitions, OffsetSpec::Latest).await?;
+            let later = list_offsets(args, client, partitions, OffsetSpec::Time(WallMs(millis))).await?;
+            ends.extend(later);
+            if millis > jiff::Timestamp::now().as_millisecond() {
+                errln!("note: --to is in the future, so the read stops at the present end");
+            }
+            Ok(ends)
         }
         _ => Ok(BTreeMap::new()),
     }

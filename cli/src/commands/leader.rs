@@ -136,7 +136,7 @@ async fn epoch_ranges(client: &Client, topic: &str, partition: i32) -> Result<Ve
         None => Offset::ZERO,
     };
 
-    let current = client.admin().describe_topics(&[topic.to_owned()]).await?;
+    let current = client.admin().describe_topics([topic]).await?;
     let current = current.first().and_then(|found| found.partitions.get(&PartitionIndex(partition)));
     let mut requested = current.and_then(|partition| partition.leader_epoch).unwrap_or(LeaderEpoch(i32::MAX));
 

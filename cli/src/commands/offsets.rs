@@ -108,7 +108,7 @@ async fn print_position(
         Position::BeforeEnd(count) => (OffsetSpec::Latest, count),
         Position::Time(millis) => (OffsetSpec::Time(WallMs(millis)), 0),
         Position::Offset(_) => {
-            return Err(Failure::usage("--at takes beginning, end, -N or @MS, not an offset"));
+            return Err(Failure::usage("--at takes beginning, end, -N or a time, not an offset"));
         }
     };
     let found = list_offsets(client, partitions, spec).await;

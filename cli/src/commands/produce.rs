@@ -87,9 +87,5 @@ async fn is_missing(client: &Client, topic: &String) -> bool {
 /// Looks up the topic. Returns `None` after an error or a timeout.
 async fn describe(client: &Client, topic: &String) -> Option<TopicView> {
     let admin = client.admin();
-    tokio::time::timeout(LOOKUP_TIMEOUT, admin.describe_topics(std::slice::from_ref(topic)))
-        .await
-        .ok()?
-        .ok()?
-        .pop()
+    tokio::time::timeout(LOOKUP_TIMEOUT, admin.describe_topics([topic])).await.ok()?.ok()?.pop()
 }

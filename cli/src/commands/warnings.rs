@@ -42,7 +42,7 @@ pub(super) async fn for_new_topic(admin: &Admin, configs: &[(String, String)], r
 pub(super) async fn for_change(admin: &Admin, resource: &ConfigResource, key: &str, change: &ConfigChange) {
     let (scope, replicas) = match resource {
         ConfigResource::Topic(name) => {
-            let topics = admin.describe_topics(std::slice::from_ref(name)).await.unwrap_or_default();
+            let topics = admin.describe_topics([name]).await.unwrap_or_default();
             (Scope::Topic, topics.first().and_then(replication_factor))
         }
         ConfigResource::Broker(_) => (Scope::Broker, None),

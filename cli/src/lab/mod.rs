@@ -9,6 +9,8 @@ mod nodes;
 mod rules;
 mod scenario;
 mod server;
+mod snapshot;
+mod status;
 mod temporary;
 
 use minikafka_command::Outcome;

@@ -1,96 +1,26 @@
-//! `minikafka lab status`, and the lab's actions on nodes, such as `kill`, `pause` and `heal`.
+//! The lab's actions on nodes, such as `kill`, `pause` and `heal`.
 //!
 //! The server responds to an action with a record of it. The record includes *predictions*: what the cluster
 //! is expected to do next, and when.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
-use minikafka_lab::view::Fault;
+use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line};
 use minikafka_lab::{Action, ActionKind, Heal, RollingRestart};
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
 use minikafka_watch::partition_key;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::disk;
 use super::server::LabServer;
+use super::snapshot::{Snapshot, Tables, cell, items};
+use super::status::print_status;
 use crate::args::{DEFAULT_DATA_DIR, Lab, LabCommand, NodeName, Target};
 use crate::shell;
-use crate::table::Table;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The UI server's view of the cluster, from `/v1/snapshot`.
-#[derive(Deserialize)]
-struct Snapshot {
-    time_ms: u64,
-    tables: Tables,
-}
-
-/// The tables of a snapshot. Their rows stay JSON values, because `-o json` prints them as the server sent
-/// them.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Tables {
-    meta: Value,
-    nodes: BTreeMap<i32, Value>,
-    partitions: BTreeMap<String, Value>,
-    details: BTreeMap<String, Value>,
-    actions: BTreeMap<String, Value>,
-}
-
-/// A *straggler* is a follower that has delayed writes for longer than `minikafka.replica.straggler.ms`. Its
-/// leader removes it from the ISR, and keeps it out for a while. This describes one such follower.
-#[derive(Serialize)]
-struct StragglerHold<'a> {
-    topic: &'a str,
-    partition: &'a Value,
-    broker: &'a Value,
-    remaining_ms: u64,
-}
-
-impl Snapshot {
-    /// Lists the followers that are being kept out of an ISR, for the partitions whose details the server
-    /// has.
-    fn holds(&self) -> Vec<StragglerHold<'_>> {
-        let mut holds = Vec::new();
-        for (key, detail) in &self.tables.details {
-            let Some(row) = self.tables.partitions.get(key) else { continue };
-            holds.extend(items(&detail["replicas"]).filter_map(|replica| {
-                Some(StragglerHold {
-                    topic: row["topic"].as_str()?,
-                    partition: &row["partition"],
-                    broker: &replica["broker"],
-                    remaining_ms: replica["held_until_ms"].as_u64()?.saturating_sub(self.time_ms),
-                })
-            }));
-        }
-        holds
-    }
-}
-
-impl Tables {
-    /// The topic that the lab's producer writes to, if it runs.
-    fn producer_topic(&self) -> Option<&str> {
-        let producer = &self.meta["producer"];
-        if producer["running"] == true { producer["topic"].as_str() } else { None }
-    }
-}
-
-/// The JSON output of `lab status`.
-#[derive(Serialize)]
-struct Status<'a> {
-    ui: &'a str,
-    health: &'a Value,
-    cluster: &'a Value,
-    nodes: Vec<&'a Value>,
-    partitions: Vec<&'a Value>,
-    producing_to: Option<&'a str>,
-    holds: Vec<StragglerHold<'a>>,
-}
 
 /// Runs `lab status`, a rolling restart, or an action on the selected nodes.
 pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
@@ -123,7 +53,14 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
             let record = server.post("/v1/lab/actions", action).await?;
             if args.wait { wait_for_predictions(server, record).await? } else { record }
         }
-        several => server.post("/v1/lab/actions", &several).await?,
+        several => {
+            let mut records: Vec<Value> = server.post("/v1/lab/actions", &several).await?;
+            // The last record has the predictions for all.
+            if let Some(last) = records.last_mut().filter(|_| args.wait) {
+                *last = wait_for_predictions(server, last.take()).await?;
+            }
+            records.into()
+        }
     };
     let records = result.as_array().map_or(std::slice::from_ref(&result), Vec::as_slice);
     let text = records.iter().map(action_text).collect::<Vec<_>>().join("\n");
@@ -288,72 +225,6 @@ fn leader_of(tables: &Tables, partition: &str) -> Outcome<i32> {
         );
     };
     i32::deserialize(&row["leader"]).map_err(|_| failed(Kind::Refused, "has no leader"))
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => text.replace('_', " "),
-        other => other.to_string(),
-    }
-}
-
-fn fault_name(fault: &Value) -> String {
-    let kind = cell(&fault["kind"]);
-    let delay = fault["delay_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| format!("{ms} ms"));
-    let rate = fault["bytes_per_s"].as_u64().map(|bytes| format!("{bytes} B/s"));
-    let slowness: Vec<String> = delay.into_iter().chain(rate).collect();
-    match fault["peer"].as_str() {
-        Some(peer) if peer.starts_with(Fault::CONTROLLER_PREFIX) => format!("{kind} ({peer})"),
-        Some(peer) if kind == "replication" && !slowness.is_empty() => {
-            let peer = if peer == "*" { "all" } else { peer };
-            format!("slow link to {peer} ({})", slowness.join(", "))
-        }
-        _ => kind,
-    }
-}
-
-fn print_status(ui: &str, snapshot: &Snapshot, output: Output) -> Outcome {
-    let tables = &snapshot.tables;
-    let holds = snapshot.holds();
-    let health = &tables.meta["health"];
-    let cluster = &tables.meta["cluster"];
-    if output == Output::Json {
-        let nodes = tables.nodes.values().collect();
-        let partitions = tables.partitions.values().collect();
-        let producing_to = tables.producer_topic();
-        let status = Status { ui, health, cluster, nodes, partitions, producing_to, holds };
-        return print_line(&serde_json::to_string(&status).map_err(Failure::error)?);
-    }
-
-    let mut table = Table::new(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
-    for node in tables.nodes.values() {
-        let faults: Vec<_> = items(&node["faults"]).map(fault_name).collect();
-        let cells = ["id", "role", "state", "pid", "leads"].map(|field| cell(&node[field]));
-        table.add_row(cells.into_iter().chain([faults.join(", ")]));
-    }
-
-    let status = cell(&health["status"]);
-    let active = cell(&cluster["quorum"]["active"]);
-    let producer = tables.producer_topic().map(|topic| format!("the lab's producer writes to {topic}\n"));
-    let producer = producer.unwrap_or_default();
-    let problem = health["problem"].as_str().map(|text| format!("problem: {}\n", printable(text)));
-    let problem = problem.unwrap_or_default();
-    let holds: String = holds.iter().map(describe_hold).collect();
-    print_line(&format!(
-        "status: {status}\n{problem}{holds}active controller: {active}\nweb UI: {ui}\n{producer}{}",
-        table.render()
-    ))
-}
-
-fn describe_hold(hold: &StragglerHold<'_>) -> String {
-    let StragglerHold { topic, partition, broker, remaining_ms } = hold;
-    let left = minikafka_report::Elapsed(*remaining_ms);
-    format!("straggler: broker {broker} is held out of the ISR of {topic}-{partition} for another {left}\n")
 }
 
 /// Formats an action's record: its target, and a line for each prediction with its time window and result.

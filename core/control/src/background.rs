@@ -39,6 +39,11 @@ impl Control {
         if self.config.auto_rebalance { Some(next.min(active.next_rebalance)) } else { Some(next) }
     }
 
+    /// When leaderships next move back to the preferred replicas. `None` if this controller does not do that.
+    pub fn next_rebalance(&self) -> Option<Mono> {
+        if self.config.auto_rebalance { Some(self.active.as_ref()?.next_rebalance) } else { None }
+    }
+
     /// Writes the initial feature levels and credentials of a new cluster.
     fn bootstrap_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
         let active = self.active.as_mut()?;

@@ -213,7 +213,7 @@ catalog! {
     BrokerSilent = "broker_silent" in Nodes for Cause::BrokerSilent {
         summary: "A broker does not respond",
         effect: "Its partitions need other leaders, and have one replica fewer.",
-        fix: "Start the broker or restore its network. Its log says why it stopped.",
+        fix: "Start the broker or restore its network.",
         zh: "有 broker 没有响应",
         zh_effect: "它的分区需要新的 leader，而且少了一个副本。",
         zh_fix: "启动该 broker 或恢复它的网络。停止的原因见它的日志。",

@@ -188,7 +188,7 @@ impl World {
             }
         }
 
-        let predictions = predict(&observed.view(0, &[]), &ActionKind::Kill.on(killed.0), "t:0", None);
+        let predictions = predict(&observed.view(0, &[]), &[ActionKind::Kill.on(killed.0)], "t:0", None);
         predictions.iter().find_map(|it| match it.condition {
             Condition::Leader { leader } => Some(leader),
             _ => None,

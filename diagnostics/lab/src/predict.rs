@@ -39,19 +39,20 @@ const LONGEST_HOLD_MS: u64 = 30_000;
 /// The assumed time between two writes while the built-in producer does not run.
 const DEFAULT_WRITE_INTERVAL_MS: u64 = 1000;
 
-/// Predicts what a valid `action` does to the nodes and to the partition `key`, which `producer` writes to.
+/// Predicts what valid `actions`, performed at the same moment on different nodes, do to the nodes and to the
+/// partition `key`, which `producer` writes to.
 pub fn predict(
     view: &View,
-    action: &Action,
+    actions: &[Action],
     key: &str,
     producer: Option<&ProducerConfig>,
 ) -> Vec<Prediction> {
     let mut model = Model {
         view,
-        action,
+        actions,
         producer,
         timers: view.cluster.timers,
-        after: view.nodes.iter().map(|(id, node)| (*id, apply(action, node.clone()))).collect(),
+        after: view.nodes.iter().map(|(id, node)| (*id, actions.iter().fold(node.clone(), apply))).collect(),
         fenced_during: BTreeMap::new(),
         unfenced_by: BTreeMap::new(),
         effects: Vec::new(),
@@ -78,12 +79,12 @@ pub fn predict(
         after_ms: None,
     });
     // Drop each prediction whose window outlasts the fault, because the fault may end before it takes effect.
-    predictions.filter(|it| it.window_ms[1] <= action.duration_ms()).collect()
+    predictions.filter(|it| actions.iter().all(|action| it.window_ms[1] <= action.duration_ms())).collect()
 }
 
 /// Predicts what healing all nodes does if the preferred leaders are restored once the cluster is healthy.
 pub fn predict_recovery(view: &View, key: &str, producer: Option<&ProducerConfig>) -> Vec<Prediction> {
-    let mut predictions = predict(view, &Action::HEAL_ALL, key, producer);
+    let mut predictions = predict(view, &[Action::HEAL_ALL], key, producer);
     let Some(row) = view.partitions.get(key) else { return predictions };
     let preferred = row.state.replicas.first().copied();
     if row.state.leader == preferred {
@@ -110,7 +111,7 @@ pub fn predict_recovery(view: &View, key: &str, producer: Option<&ProducerConfig
 }
 
 /// Returns the node as it is right after the action. `Starting` stands for a new process.
-fn apply(action: &Action, mut node: Node) -> Node {
+fn apply(mut node: Node, action: &Action) -> Node {
     if action.affects(node.id) {
         node.state = match (action.action, node.state) {
             (ActionKind::Kill, _) => State::Exited,
@@ -147,7 +148,7 @@ fn disk_delay(node: &Node) -> u64 {
 /// The working state of one `predict` call. All times are milliseconds after the action.
 struct Model<'a> {
     view: &'a View,
-    action: &'a Action,
+    actions: &'a [Action],
     producer: Option<&'a ProducerConfig>,
     timers: Timers,
     /// The nodes as they are right after the action.
@@ -191,7 +192,9 @@ impl Model<'_> {
 
     /// Whether the action sends SIGTERM to this node.
     fn terminates(&self, id: i32) -> bool {
-        self.action.affects(id) && matches!(self.action.action, ActionKind::Stop | ActionKind::Restart)
+        self.actions
+            .iter()
+            .any(|it| it.affects(id) && matches!(it.action, ActionKind::Stop | ActionKind::Restart))
     }
 
     /// The time allowed for a controlled shutdown. It waits for heartbeats from all brokers, which confirm
@@ -285,10 +288,10 @@ impl Model<'_> {
         }
 
         let is_isr_certain = !has_quorum || self.predict_isr(row, &mut next);
-        if self.action.action == ActionKind::SlowLink {
+        if self.actions.iter().all(|it| it.action == ActionKind::SlowLink) {
             self.predict_slow_link_writes(before);
         } else {
-            self.predict_first_writes(before);
+            self.actions.iter().find_map(|action| self.predict_first_writes(before, action));
         }
         if is_isr_certain {
             self.predict_final_writes(&next);
@@ -470,13 +473,13 @@ impl Model<'_> {
     }
 
     /// Predicts what happens to writes before the cluster reacts.
-    fn predict_first_writes(&mut self, before: &Partition) -> Option<()> {
+    fn predict_first_writes(&mut self, before: &Partition, action: &Action) -> Option<()> {
         let producer = self.producer?;
         let leader = before.leader?;
-        let id = self.action.node?;
+        let id = action.node?;
         // From here on, `id` is the broker that the action holds up. For a fault on the link between the
         // leader and a peer, that is the peer.
-        let id = if id == leader { self.action.peer.unwrap_or(id) } else { id };
+        let id = if id == leader { action.peer.unwrap_or(id) } else { id };
         let awaited = match producer.acks {
             Acks::All => before.isr.contains(&id) && before.has_min_isr(),
             Acks::Leader => id == leader,
@@ -491,7 +494,7 @@ impl Model<'_> {
         // A write times out only if the stalled follower stays in the ISR for the write's entire timeout.
         let stays_in_isr = removal.is_some_and(|(_, [earliest, _])| *earliest > latest);
         let is_stalled = id != leader && !can_fetch_from(&self.after[&id], &self.after[&leader]);
-        let condition = if self.action.action == ActionKind::SlowDisk {
+        let condition = if action.action == ActionKind::SlowDisk {
             Condition::SlowWrite { at_least_ms: disk_delay(&self.after[&id]).min(producer.timeout_ms / 2) }
         } else if is_stalled && stays_in_isr {
             Condition::Write { outcome: Write::TIMED_OUT }

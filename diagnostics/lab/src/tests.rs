@@ -126,7 +126,7 @@ fn without(mut observed: Observed, id: i32) -> Observed {
 }
 
 fn record(observed: &Observed, action: Action) -> ActionRecord {
-    let predictions = predict(&observed.view(0, &[]), &action, "lab:0", Some(&ProducerConfig::default()));
+    let predictions = predict(&observed.view(0, &[]), &[action], "lab:0", Some(&ProducerConfig::default()));
     ActionRecord { id: 1, time_ms: 0, action, predictions }
 }
 
@@ -266,7 +266,7 @@ fn a_stalled_follower_leaves_only_if_records_arrive() {
         conditions(&observed, action),
         [write("REQUEST_TIMED_OUT"), LeavesIsr { broker: 3 }, write("ok")]
     );
-    let idle = predict(&observed.view(0, &[]), &action, "lab:0", None);
+    let idle = predict(&observed.view(0, &[]), &[action], "lab:0", None);
     assert_eq!(idle[0].condition, Unchanged { partition_epoch: 0 });
 }
 
@@ -309,7 +309,7 @@ fn no_isr_is_predicted_where_a_slow_follower_can_reach_the_high_watermark() {
 fn a_link_that_is_slowed_again_has_only_its_new_limit() {
     let mut view = cluster(SEPARATE).view(0, &[]);
     view.nodes.get_mut(&3).unwrap().faults = limit(3, 100).faults();
-    let eased = predict(&view, &limit(3, 1_000_000), "lab:0", Some(&ProducerConfig::default()));
+    let eased = predict(&view, &[limit(3, 1_000_000)], "lab:0", Some(&ProducerConfig::default()));
     assert_eq!(eased.last().map(|it| it.condition), Some(Unchanged { partition_epoch: 0 }));
 }
 
@@ -334,9 +334,9 @@ fn nothing_is_predicted_that_depends_on_which_controller_wins() {
     let cut = |broker| Action { controller: Some(101), ..Cut.on(broker) };
     let mut view = cluster(SEPARATE).view(0, &[]);
     view.nodes.get_mut(&1).unwrap().faults = cut(1).faults();
-    assert!(predict(&view, &cut(3), "lab:0", None).is_empty());
+    assert!(predict(&view, &[cut(3)], "lab:0", None).is_empty());
     let election: Vec<_> =
-        predict(&view, &Kill.on(101), "lab:0", None).iter().map(|it| it.condition).collect();
+        predict(&view, &[Kill.on(101)], "lab:0", None).iter().map(|it| it.condition).collect();
     assert_eq!(election, [Condition::Controller { term: 1 }]);
 }
 
@@ -447,4 +447,27 @@ fn a_straggler_may_leave_at_once_and_no_timeout_is_promised() {
         |condition| predictions.iter().find(|it| it.condition == condition).map(|it| it.window_ms[0]);
     assert_eq!(window(LeavesIsr { broker: 3 }), Some(0));
     assert_eq!(window(write(Write::TIMED_OUT)), None);
+}
+
+#[test]
+fn killing_both_followers_shrinks_the_isr_only_beside_separate_controllers() {
+    let expected = |voters| {
+        let view = cluster(voters).view(0, &[]);
+        let predictions =
+            predict(&view, &[Kill.on(2), Kill.on(3)], "lab:0", Some(&ProducerConfig::default()));
+        Vec::from_iter(predictions.iter().map(|it| it.condition))
+    };
+    let separate = expected(SEPARATE);
+    let refused = Condition::Write { outcome: Write::NOT_ENOUGH_REPLICAS };
+    for effect in [
+        Fenced { broker: 2 },
+        Fenced { broker: 3 },
+        LeavesIsr { broker: 2 },
+        LeavesIsr { broker: 3 },
+        refused,
+    ] {
+        assert!(separate.contains(&effect), "{effect:?} is not in {separate:?}");
+    }
+    let timed_out = Condition::Write { outcome: Write::TIMED_OUT };
+    assert_eq!(expected(COMBINED), [NoQuorum, timed_out, Unchanged { partition_epoch: 0 }]);
 }

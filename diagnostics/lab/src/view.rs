@@ -70,6 +70,9 @@ pub struct Cluster {
     /// Whether any controller fences a crashed broker without waiting for its session to expire.
     pub fast_failover: bool,
     pub quorum: Quorum,
+    /// When the active controller next moves leaderships back to the preferred replicas, to the second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalance_at_ms: Option<u64>,
 }
 
 /// The cluster's configured timers, from which the lab predicts when something happens.
@@ -184,6 +187,9 @@ pub struct Node {
     pub pid: Option<u32>,
     /// The signal or the exit code, if the process has exited.
     pub exit: Option<String>,
+    /// When the lab will resume or start the process, to the second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub returns_at_ms: Option<u64>,
     pub seen_at_ms: Option<u64>,
     /// Why the node is silent or not ready.
     pub reason: Option<String>,

@@ -12,6 +12,7 @@ mod client_evidence;
 mod client_problems;
 pub mod controller_contact;
 mod disk_evidence;
+mod events;
 mod group;
 mod log_evidence;
 mod node;
@@ -33,6 +34,7 @@ pub use client_activity::{BrokerClients, ClientActivity, ClientError, ClientIden
 pub use client_evidence::{ClientEvidence, ClientRefusal, MissingTopic, Reading, RefusedClient};
 pub use client_problems::{FailedWrites, ThrottledClient, Throttling};
 pub use disk_evidence::{DiskEvidence, StrayDirectories, WaitingWork};
+pub use events::{Event, EventKind, EventsQuery, NodeEvents};
 pub use group::CoordinatorDiagnostics;
 pub use log_evidence::{
     CleanupSettings, CompactionSettings, IsrDepartures, LogEvidence, LogPosition, OffsetSample, RecordAges,

@@ -4,6 +4,7 @@
 use minikafka_model::{BrokerId, ControllerId};
 use serde::{Deserialize, Serialize};
 
+use crate::events::EventsQuery;
 use crate::node::StopLease;
 use crate::queries::{BrokerQuery, RelayedQuery};
 use crate::query::PartitionQuery;
@@ -26,6 +27,8 @@ pub enum NodeQuery {
     /// Returns [`Versioned`](crate::Versioned) [`NodeDiagnostics`](crate::NodeDiagnostics).
     State(PartitionQuery),
     Broker(BrokerQuery),
+    /// Returns [`NodeEvents`](crate::NodeEvents).
+    Events(EventsQuery),
 }
 
 #[derive(Debug)]
@@ -75,6 +78,7 @@ enum Form {
     Relay(RelayedQuery),
     AnnounceStop(StopAnnouncement),
     TakeLease(LeaseRequest),
+    Events(EventsQuery),
 }
 
 impl NodeRequest {
@@ -90,6 +94,7 @@ impl NodeRequest {
                 NodeRequest::Command(NodeCommand::Release(partitions))
             }
             Form::Broker(query) => NodeRequest::Query(NodeQuery::Broker(query)),
+            Form::Events(query) => NodeRequest::Query(NodeQuery::Events(query)),
             Form::State(query) => NodeRequest::Query(NodeQuery::State(query)),
         })
     }

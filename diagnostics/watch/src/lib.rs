@@ -224,6 +224,8 @@ pub struct ControllerReport {
     pub fast_failover: bool,
     /// On the active controller: each broker's id, and the time until its session expires.
     pub sessions_ms: Vec<(i32, u64)>,
+    /// On the active controller: the time until it next moves leaderships back to the preferred replicas.
+    pub rebalance_in_ms: Option<u64>,
     pub metadata: Option<Metadata>,
     /// The controller's diagnostics for each watched partition.
     #[serde(rename = "facts")]

@@ -1,6 +1,5 @@
 """The commands of the README and the start page work in order, and print what the pages show."""
 
-import re
 import sys
 
 import pytest
@@ -15,6 +14,7 @@ PREPARED = {
     "python3 -m venv .venv && .venv/bin/pip install -q confluent-kafka": f"ln -s '{sys.prefix}' .venv",
 }
 RELEASE_BUILD = "cargo run --release --"
+SHORT_BENCHMARK = " --volume 400 --repeat 1"
 # The first is the tests. tests/compose/test_readme.py runs the others.
 ELSEWHERE = ("cargo test --workspace", "docker compose ")
 
@@ -27,14 +27,17 @@ def test_the_commands_work_in_order(request, tmp_path, page):
     (tmp_path / "minikafka").symlink_to(BINARY.resolve())
     (tmp_path / "examples").symlink_to(ROOT / "examples")
 
-    steps = [step for step in commands(ROOT / page) if not step[0].startswith(ELSEWHERE)]
+    steps = [step for step in commands(ROOT / page) if not any(it in step[0] for it in ELSEWHERE)]
     assert any(shown for _, shown in steps)
     try:
         for command, shown in steps:
-            result = run_in(tmp_path, PREPARED.get(command, command).replace(RELEASE_BUILD, "minikafka"))
+            line = PREPARED.get(command, command)
+            if RELEASE_BUILD in line:
+                line = line.replace(RELEASE_BUILD, "minikafka") + SHORT_BENCHMARK
+            result = run_in(tmp_path, line)
             # Beside other tests the benchmark may rightly refuse to advise.
-            if "no advice, because other programs" in result.stdout:
-                shown = re.sub(r"use num\S+", "no advice", shown)
+            if "which would distort the advice" in result.stdout:
+                shown = "...\nerror: other programs use 50 % of this machine's CPU\n..."
             assert shows(shown, result.stdout) if shown else result.returncode == 0, (
                 f"$ {command}\n{result.stdout}"
             )

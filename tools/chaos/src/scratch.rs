@@ -281,7 +281,7 @@ impl<'a> Scratch<'a> {
 
     /// Sends one request to delete the topic.
     pub(crate) async fn try_delete(&self) -> Result<(), Pending> {
-        let response = self.monitor.admin.delete_topics(std::slice::from_ref(&self.name)).await;
+        let response = self.monitor.admin.delete_topics([&self.name]).await;
         accepted(response, Some(ErrorCode::UnknownTopicOrPartition))
     }
 

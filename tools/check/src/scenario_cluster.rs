@@ -137,7 +137,7 @@ impl ScenarioCluster {
     }
 
     pub(crate) async fn end_offsets(&self, topic: &str) -> Result<GroupOffsets, Error> {
-        let described = self.admin.describe_topics(&[topic.to_owned()]).await?;
+        let described = self.admin.describe_topics([topic]).await?;
         let indexes = described.iter().flat_map(|it| it.partitions.keys());
         let partitions: Vec<_> =
             indexes.map(|index| (topic.to_owned(), index.0, OffsetSpec::Latest)).collect();

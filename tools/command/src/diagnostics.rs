@@ -14,6 +14,7 @@ use minikafka_model::encoding::Comments;
 use minikafka_model::error_text::is_query_denied;
 use minikafka_model::{ErrorCode, properties};
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
+use minikafka_wire::metadata::{MetadataRequest, MetadataTopic, RequestTopic};
 use minikafka_wire::{Frame, Request, WireError, decode_response, encode_request};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -44,6 +45,8 @@ pub(crate) const CLIENT: &str = "minikafka-cli";
 /// The client id of minikafka's fault-injection lab. A broker can be given rules that make requests fail on
 /// purpose. Requests with this client id are exempt: those rules neither fail nor count them.
 const EXEMPT_CLIENT: &str = "minikafka-lab";
+/// The first version of Metadata with leader epochs. Kafka has served it since 2.1.
+const METADATA_WITH_EPOCHS: i16 = 7;
 const CORRELATION_ID: i32 = 1;
 
 /// Returns the JSON of `/v1/ROUTE?PARAMS` from the first bootstrap server that responds. Blocks.
@@ -82,13 +85,32 @@ impl Brokers {
         run(self.query_async(route, params))
     }
 
+    /// Returns a topic as the broker at `address` knows it, without creating it.
+    pub async fn describe_topic_at(&self, address: &Address, topic: &str) -> io::Result<MetadataTopic> {
+        let wanted = RequestTopic { name: Some(topic.to_owned()), ..RequestTopic::default() };
+        let request = MetadataRequest {
+            topics: Some(vec![wanted]),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        let mut connection = QueryConnection::open(&self.connector, address).await?;
+        let mut response = connection.request(&request, METADATA_WITH_EPOCHS).await?;
+        response.topics.pop().ok_or_else(|| io::Error::other("the response omits the topic"))
+    }
+
     /// Like [`Brokers::query`], inside a runtime.
     pub async fn query_async<T: DeserializeOwned>(
         &self,
         route: &str,
         params: &[(&str, String)],
     ) -> Outcome<T> {
-        query(self, route, params, if route == "explain" { EXPLAIN_TIMEOUT } else { TIMEOUT }).await
+        query(
+            self,
+            route,
+            params,
+            if matches!(route, "explain" | "timeline") { EXPLAIN_TIMEOUT } else { TIMEOUT },
+        )
+        .await
     }
 }
 

@@ -62,6 +62,25 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a rate such as `500`, `64kB` or `1.5MiB/s`.
+pub fn byte_rate(text: &str) -> Result<u64, &'static str> {
+    const EXPECTED: &str = "expected bytes per second, such as 500, 64kB or 1.5MiB; bits are not accepted";
+    let text = text.strip_suffix("/s").unwrap_or(text);
+    let (number, unit) = text.split_at(text.find(|it: char| it.is_alphabetic()).unwrap_or(text.len()));
+    let factor: u32 = match unit {
+        "" | "B" => 1,
+        "k" | "K" | "kB" | "KB" => 1000,
+        "M" | "MB" => 1_000_000,
+        "G" | "GB" => 1_000_000_000,
+        "KiB" => 1 << 10,
+        "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
+        _ => return Err(EXPECTED),
+    };
+    let number: f64 = number.trim().parse().map_err(|_| EXPECTED)?;
+    Ok((number * f64::from(factor)).round() as u64)
+}
+
 /// Splits `key=value` at the first equals sign.
 pub fn key_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {

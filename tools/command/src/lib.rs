@@ -30,7 +30,7 @@ pub use client_file::ClientKind;
 pub use connect::{connect, connect_as, connect_with_brokers, describe_permitted};
 pub use diagnostics::{Brokers, QueryConnection, query_brokers};
 pub use failure::{Declined, Failure, Kind, Outcome, Report};
-pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
+pub use flags::{BOOTSTRAP, Connection, Output, bare_address, byte_rate, duration, key_and_value};
 pub use input::{LineError, Lines, read_commented, read_text};
 pub use local_cluster::{DATA_DIR, LocalCluster, allow_local_cluster};
 pub use member::{Interrupts, LEAVE_GRACE, run_member};

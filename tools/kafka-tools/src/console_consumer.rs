@@ -267,7 +267,7 @@ fn by_duration(policy: &str) -> Option<WallMs> {
 /// Assigns newly discovered partitions. Returns whether any matching topic exists.
 async fn assign_partitions(admin: &Admin, positions: &Positions, subscription: &Subscription) -> bool {
     let found = match &subscription.topics {
-        Topics::One(topic) => admin.describe_topics(std::slice::from_ref(topic)).await,
+        Topics::One(topic) => admin.describe_topics([topic]).await,
         Topics::Matching(filter) => admin.describe_all_topics().await.map(|cluster| {
             cluster.topics.into_values().filter(|topic| filter.matches(&topic.name)).collect()
         }),

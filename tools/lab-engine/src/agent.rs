@@ -14,7 +14,7 @@ use minikafka_request_rules::{ClientFaults, ClientFaultsReport};
 use minikafka_watch::{Report, WatchRequest};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 /// How long a node may take to respond to a poll.
@@ -55,6 +55,8 @@ impl Supervisor for Child {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Reply<T> {
     pub(crate) process: Option<Process>,
+    /// The time until the lab resumes or starts the process, if it will.
+    pub(crate) returns_in_ms: Option<u64>,
     pub(crate) result: Result<T, String>,
 }
 
@@ -110,6 +112,8 @@ struct State {
     signalled: Option<Process>,
     /// The task that ends a pause or completes a restart. Dropping it cancels the task.
     follow_up: Option<AbortOnDropHandle<()>>,
+    /// When that task resumes or starts the process. While the process still stops, that is the earliest time.
+    returns_at: Option<Instant>,
     /// Whether the lab has injected a fault that it has not cleared yet.
     has_faults: bool,
     /// Whether the lab is shutting down, and so rejects actions.
@@ -154,36 +158,41 @@ impl Agent {
         })
     }
 
+    fn reply<T>(&self, process: Option<Process>, result: Result<T, String>) -> Reply<T> {
+        let left = self.state.lock().returns_at.map(|at| at.saturating_duration_since(Instant::now()));
+        Reply { process, returns_in_ms: left.map(|left| left.as_millis() as u64), result }
+    }
+
     /// Polls the node for a report.
     pub(crate) async fn watch(&self, request: &WatchRequest) -> Reply<Report> {
         let before = self.process();
         if let Some(Process::Paused(_)) = before {
-            return Reply { process: before, result: Err("the process is paused".to_owned()) };
+            return self.reply(before, Err("the process is paused".to_owned()));
         }
         let result = self.http.with_timeout(POLL_TIMEOUT).post("/v1/watch", request).await;
         // A node that responds after its supervised process exited was started by hand.
         let replaced = result.is_ok() && matches!(before, Some(Process::Exited(_)));
         let process = self.process();
-        Reply { process: if replaced { None } else { process }, result: result.map_err(|it| it.to_string()) }
+        self.reply(if replaced { None } else { process }, result.map_err(|it| it.to_string()))
     }
 
     /// Sends a request to the node's API for client faults.
     pub(crate) async fn client_faults(&self, request: &ClientFaults) -> Reply<ClientFaultsReport> {
         let process = self.process();
         if let Some(Process::Paused(_)) = process {
-            return Reply { process, result: Err("the process is paused".to_owned()) };
+            return self.reply(process, Err("the process is paused".to_owned()));
         }
         let result = self.http.post("/v1/faults/clients", request).await;
         let result = result.map_err(|error| match error {
             HttpError::Status { status: 404, .. } => AgentError::FaultsDisabled.to_string(),
             other => other.to_string(),
         });
-        Reply { process, result }
+        self.reply(process, result)
     }
 
     pub(crate) async fn act(self: &Arc<Self>, action: &Action) -> Reply<()> {
         let result = self.perform(action).await.map_err(|error| error.to_string());
-        Reply { process: self.process(), result }
+        self.reply(self.process(), result)
     }
 
     async fn perform(self: &Arc<Self>, action: &Action) -> Result<(), AgentError> {
@@ -245,7 +254,7 @@ impl Agent {
     fn pause(self: &Arc<Self>, duration: Duration) {
         self.signal(Signal::STOP, Process::Paused);
         let agent = Arc::clone(self);
-        self.follow_up(async move {
+        self.follow_up(duration, async move {
             sleep(duration).await;
             agent.signal(Signal::CONT, Process::Running);
         });
@@ -258,6 +267,7 @@ impl Agent {
         let mut state = self.state.lock();
         state.signalled = supervisor.status().ok().map(effect);
         state.follow_up = None;
+        state.returns_at = None;
     }
 
     fn start(&self) -> io::Result<()> {
@@ -268,16 +278,20 @@ impl Agent {
     /// Starts the node again in the background, `delay_ms` after its process has exited.
     fn start_after_exit(self: &Arc<Self>, delay_ms: u64) {
         let agent = Arc::clone(self);
-        self.follow_up(async move {
+        let delay = Duration::from_millis(delay_ms);
+        self.follow_up(delay, async move {
             agent.exited().await;
-            sleep(Duration::from_millis(delay_ms)).await;
+            agent.state.lock().returns_at = Some(Instant::now() + delay);
+            sleep(delay).await;
             // If the start fails, the node shows as exited, and the user's next start reports the error.
             let _ = agent.start();
         });
     }
 
-    fn follow_up(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.state.lock().follow_up = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+    fn follow_up(&self, delay: Duration, task: impl Future<Output = ()> + Send + 'static) {
+        let mut state = self.state.lock();
+        state.returns_at = Some(Instant::now() + delay);
+        state.follow_up = Some(AbortOnDropHandle::new(tokio::spawn(task)));
     }
 
     async fn exited(&self) {

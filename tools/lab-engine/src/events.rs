@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_lab::LossEvent;
+use minikafka_model::topic::is_internal;
 use minikafka_watch::partition_key;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -13,8 +14,6 @@ use crate::hub::State;
 const MAX_EVENTS: u64 = 300;
 /// Of the similar events in one report, this many stay separate. Events of watched partitions always do.
 const MAX_SIMILAR: usize = 3;
-
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 type Event = Map<String, Value>;
 
@@ -50,7 +49,7 @@ fn note_for_losses(state: &mut State, event: LossEvent) {
 
 /// A single failure causes hundreds of events on the partitions of the internal topics.
 fn is_about_internal_topic(event: &Event) -> bool {
-    event.get("topic").and_then(Value::as_str).is_some_and(|topic| INTERNAL_TOPICS.contains(&topic))
+    event.get("topic").and_then(Value::as_str).is_some_and(is_internal)
 }
 
 /// Drops the events of internal topics, and merges similar events. Of 10 similar events, the first three are

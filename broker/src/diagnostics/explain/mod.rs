@@ -109,6 +109,9 @@ impl Explainer {
         match route {
             DiagnosticQuery::Explain => Ok(collect::explain(nodes, &image, &Query::parse(&params)?).await),
             DiagnosticQuery::Clients => Ok(collect::clients(nodes).await),
+            DiagnosticQuery::Timeline => {
+                Ok(serde_json::to_value(collect::timeline(nodes, &params).await).unwrap_or_default())
+            }
             DiagnosticQuery::SafeToStop => {
                 let verdict = self.safe_to_stop(nodes, &params).await.map_err(|error| error.to_string())?;
                 Ok(serde_json::to_value(verdict).unwrap_or_default())

@@ -34,6 +34,11 @@ impl Witness for Explainer {
             NodeRequest::Query(NodeQuery::Broker(query)) => {
                 FactsResponse { facts: self.clone().answer(query).await? }
             }
+            NodeRequest::Query(NodeQuery::Events(query)) => {
+                let events = self.diagnostics.events.after(0, usize::MAX);
+                let selected = tokio::task::spawn_blocking(move || encode(&query.select(&events))).await;
+                FactsResponse { facts: selected.map_err(|_| Status::unavailable("the broker is stopping"))? }
+            }
             NodeRequest::Command(command) => self.clone().execute(command).await?,
         };
         Ok(Response::new(response))

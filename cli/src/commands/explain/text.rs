@@ -262,7 +262,10 @@ impl Answer {
 
         page.section("Findings behind this", list_findings(covered.into_iter(), 0));
         page.section("Other problems", list_findings(others.into_iter(), findings.omitted_findings));
-        page.section("Notes", list_findings(findings.notes().filter(is_unprinted), 0));
+        // During an outage, the only notes that matter are those on dropped records.
+        let is_outage = !findings.incidents.is_empty();
+        let notes = findings.notes().filter(is_unprinted).filter(|note| !is_outage || note.is_loss());
+        page.section("Notes", list_findings(notes, 0));
         if findings.problems().next().is_none() {
             page.line("");
             self.write_clean_steps(page, findings);

@@ -98,13 +98,13 @@ fn describe_silent_nodes(evidence: &Evidence, fault: &Fault) -> FaultText {
     };
     let fix = if BTreeSet::from_iter(fault.nodes.iter().map(id_of)).len() == 1 {
         text!(
-            "Start it; its log says why it stopped. If it is still running, it is starting, paused or cut off.",
-            "启动它；停止的原因见它的日志。如果它仍在运行，那它正在启动、被暂停或已失联。"
+            "Start it. If it is still running, it is starting, paused or cut off.",
+            "启动它。如果它仍在运行，那它正在启动、被暂停或已失联。"
         )
     } else {
         text!(
-            "Start them; their logs say why they stopped. If they are still running, they are starting, paused or cut off.",
-            "启动它们；停止的原因见各自的日志。如果它们仍在运行，那它们正在启动、被暂停或已失联。"
+            "Start them. If they are still running, they are starting, paused or cut off.",
+            "启动它们。如果它们仍在运行，那它们正在启动、被暂停或已失联。"
         )
     };
     FaultText::new(cause, fix)

@@ -92,10 +92,12 @@ impl Assessment<'_> {
         let reports = self.reports(self.worst_partition(query).unwrap_or_else(|| query.clone()));
         let index = reports.query.partition;
         let mut verdict = Verdict { sources: self.sources(), ..self.explain_write(&reports) };
-        verdict.details.extend(evidence.describe_partitions(&query.topic));
+        let problems = self.problems(&reports);
+        if problems.is_empty() {
+            verdict.details.extend(evidence.describe_partitions(&query.topic));
+        }
         verdict.details.push(self.describe_sampling());
 
-        let problems = self.problems(&reports);
         evidence.verdict = Some(verdict.clone());
         evidence.problems = [problems.clone(), reports.view().internal_topic_problems()].concat();
         // Incidents are built from the raw result of the checks. If `explain_write` has withdrawn or replaced

@@ -146,7 +146,12 @@ impl Observed {
         let term = rafts.iter().map(|(_, raft)| raft.term).max().unwrap_or(0);
         // A controller may still call itself active after it was replaced, or has lost its majority.
         let active = rafts.iter().find(|(_, raft)| raft.active && raft.term == term && responding >= needed);
+        let rebalance_at_ms = active.and_then(|(id, _)| {
+            let node = &self.nodes[id];
+            Some(to_the_second(node.seen_at? + node.controller()?.rebalance_in_ms?))
+        });
         Cluster {
+            rebalance_at_ms,
             id: self.metadata.cluster_id.clone(),
             combined: self.nodes.values().any(|node| node.role == Role::Combined),
             timers: Timers { session_ms, heartbeat_ms, lag_ms, election_ms },
@@ -172,6 +177,7 @@ impl Observed {
             state,
             pid: node.process.as_ref().and_then(Process::pid),
             exit: if let Some(Process::Exited(how)) = &node.process { Some(how.clone()) } else { None },
+            returns_at_ms: node.returns_at.map(to_the_second),
             seen_at_ms: node.seen_at,
             reason: node.error.as_ref().or(node.report.not_ready.first()).cloned(),
             shortage: if state.responds() { node.shortage().map(str::to_owned) } else { None },
@@ -265,4 +271,9 @@ impl Observed {
         let growing = leader.is_some_and(|node| node.growing.contains(&key));
         (key, PartitionRow { state, log_end, high_watermark, waiting_for, status, growing })
     }
+}
+
+/// Rounds a time up, so that the delays of polls do not change it in every view.
+fn to_the_second(time_ms: u64) -> u64 {
+    time_ms.next_multiple_of(1000)
 }

@@ -55,6 +55,8 @@ pub struct ObservedNode {
     pub role: Role,
     /// The state of the process. `None` if the node has no supervisor, or the supervisor is unreachable.
     pub process: Option<Process>,
+    /// When the lab will resume or start the process.
+    pub returns_at: Option<u64>,
     /// Why the last poll failed.
     pub error: Option<String>,
     /// When the last successful poll was sent. Its report shows everything that had happened by then.

@@ -133,8 +133,10 @@ async fn write_response(
     mut evidence: Evidence,
 ) -> Response {
     let mut verdict = state.verdict(image);
-    verdict.details.extend(evidence.describe_partitions(&state.query.topic));
     let problems = state.problems(image);
+    if problems.is_empty() {
+        verdict.details.extend(evidence.describe_partitions(&state.query.topic));
+    }
 
     evidence.brief_delay = brief_delay(&state.query, &state.reports.known);
     evidence.verdict = Some(verdict.clone());

@@ -1,5 +1,5 @@
-//! Queries all nodes of the cluster for `/v1/explain`, `/v1/clients` and `/v1/trace`. Any node can serve
-//! these requests, and is then called the *asking node*.
+//! Queries all nodes of the cluster for `/v1/explain`, `/v1/clients`, `/v1/timeline` and `/v1/trace`. Any
+//! node can serve these requests, and is then called the *asking node*.
 //!
 //! This module decides which nodes to query, and in which order. A [`NodeClient`] carries the queries and
 //! keeps the time, and the rules of `minikafka_explain` draw the conclusions.
@@ -9,6 +9,7 @@ mod evidence;
 mod explain;
 mod roll_call;
 mod survey;
+mod timeline;
 mod trace;
 
 pub use clients::clients;
@@ -18,6 +19,7 @@ use minikafka_report::{
     NoResponse, Node, NodeClient, NodeDiagnostics, NodeReport, PartitionQuery, Reply, Versioned, encode,
     query_node,
 };
+pub use timeline::{Timeline, timeline};
 pub use trace::trace;
 
 /// Queries all nodes once and concurrently. A late node is not queried again.

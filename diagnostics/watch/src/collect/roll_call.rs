@@ -399,6 +399,17 @@ impl<'a> Nodes<'a> {
     ) -> Vec<Result<T, String>> {
         join_all(self.brokers().map(|id| self.query_broker(id, query))).await
     }
+
+    /// Sends a query to every node, and returns each one's response or the reason why it gave none.
+    pub(super) async fn query_each<T: DeserializeOwned>(
+        &self,
+        query: &str,
+    ) -> Vec<(Node, Result<T, String>)> {
+        let responses = self.contacts.iter().map(|Contact { node, .. }| async move {
+            (node.clone(), self.query(node, query).await.result.map_err(|failure| failure.reason))
+        });
+        join_all(responses).await
+    }
 }
 
 fn is_active_controller(report: &NodeReport) -> bool {

@@ -81,7 +81,7 @@ impl<'a> Newcomers<'a> {
     /// Sends one request to delete the topic, without retries.
     pub(crate) async fn delete_topic(&self) -> Result<(), Pending> {
         let admin = self.workload.client(&[])?.admin();
-        let response = admin.delete_topics(std::slice::from_ref(&self.name)).await;
+        let response = admin.delete_topics([&self.name]).await;
         accepted(response, Some(ErrorCode::UnknownTopicOrPartition))?;
         self.workload.recorder.lock().scratch.remove(&self.name);
         Ok(())

@@ -61,7 +61,7 @@ pub(super) async fn partitions(
             selected.extend(numbers(indexes, ',')?.into_iter().map(|index| (name.to_owned(), index)));
             continue;
         }
-        for topic in admin.describe_topics(&[text.to_owned()]).await.map_err(failed("describeTopics"))? {
+        for topic in admin.describe_topics([text]).await.map_err(failed("describeTopics"))? {
             if let Some(code) = topic.error {
                 return Err(Exception::of_broker(&BrokerError::new(code, None)).in_a_future());
             }

@@ -253,7 +253,7 @@ async fn search_scope(admin: &Admin, args: &Args) -> Result<Vec<TopicPartition>,
             return Err(Stop::Terse("The --partition argument requires --topic to be provided".to_owned()));
         }
         (Some(topic), Some(index), _) => return Ok(vec![(topic.to_owned(), index)]),
-        (Some(topic), None, _) => admin.describe_topics(&[topic.to_owned()]).await,
+        (Some(topic), None, _) => admin.describe_topics([topic]).await,
         (None, None, _) => admin.describe_all_topics().await.map(|view| view.topics.into_values().collect()),
     };
     let topics = topics.map_err(failed("list topics", "listTopics"))?;

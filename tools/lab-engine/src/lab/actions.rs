@@ -36,13 +36,23 @@ impl Actions {
         Arc::new(Self { hub, last_id: Mutex::new(0) })
     }
 
-    /// Validates an action against a fresh view, and predicts its effects without performing it.
-    pub(crate) async fn predict(&self, action: &Action) -> Result<Vec<Prediction>, Error> {
+    /// Validates actions against a fresh view, and predicts their effects without performing them.
+    pub(crate) async fn predict(&self, actions: &[Action]) -> Result<Vec<Prediction>, Error> {
+        let nodes: BTreeSet<i32> = actions.iter().filter_map(|it| it.node).collect();
+        if actions.len() != 1 && (actions.is_empty() || nodes.len() < actions.len()) {
+            return Err(Error::Invalid("a list of actions must name a different node in each".to_owned()));
+        }
+
         self.hub.refresh(POLL_TIMEOUT).await;
         let state = self.hub.lock();
-        let action = &action.resolved(&state.view);
-        action.validate(&state.view)?;
-        Ok(predict(&state.view, action, &partition_to_predict(&state, action), state.producer.as_ref()))
+        let actions = Vec::from_iter(actions.iter().map(|action| action.resolved(&state.view)));
+        actions.iter().try_for_each(|action| action.validate(&state.view))?;
+        Ok(predict(
+            &state.view,
+            &actions,
+            &partition_to_predict(&state, &actions[0]),
+            state.producer.as_ref(),
+        ))
     }
 
     async fn predict_recovery(&self) -> Vec<Prediction> {
@@ -77,14 +87,9 @@ impl Actions {
     ) -> Result<Vec<ActionRecord>, Error> {
         let hub = &self.hub;
         let mut last_id = self.last_id.lock().await;
-        let mut predictions = match (&actions[..], leaders) {
-            ([_], Leaders::AreRestored) => self.predict_recovery().await,
-            ([action], Leaders::Stay) => self.predict(action).await?,
-            // Nothing is predicted, because a prediction assumes that the other nodes stay as they are.
-            (several, _) => {
-                self.validate_together(several).await?;
-                Vec::new()
-            }
+        let predictions = match leaders {
+            Leaders::AreRestored => self.predict_recovery().await,
+            Leaders::Stay => self.predict(&actions).await?,
         };
 
         let actions: Vec<Action> = actions.iter().map(|it| it.resolved(&hub.lock().view)).collect();
@@ -92,20 +97,27 @@ impl Actions {
         let links = hub.lock().links.clone();
         let replies = join_all(actions.iter().map(|action| send_to_affected(&links, action))).await;
 
+        // The predictions assume all actions, and go in the record of the last.
+        let is_performed = |replies: &Vec<(i32, Reply<()>)>| replies.iter().any(|(_, it)| it.result.is_ok());
+        let mut predictions = if replies.iter().all(is_performed) { predictions } else { Vec::new() };
+
         // An action is recorded if at least one node has performed it.
         let mut records = Vec::new();
         let mut last_error = None;
         for (&action, replies) in actions.iter().zip(replies) {
             let mut state = hub.lock();
-            if replies.iter().any(|(_, reply)| reply.result.is_ok()) {
+            if is_performed(&replies) {
                 *last_id += 1;
-                let predictions = std::mem::take(&mut predictions);
+                let is_last = records.len() + 1 == actions.len();
+                let predictions = if is_last { std::mem::take(&mut predictions) } else { Vec::new() };
                 let record = ActionRecord { id: *last_id, time_ms, action, predictions };
                 replace_last_action(&mut state, &record);
                 records.push(record);
             }
             for (id, reply) in replies {
-                state.observed.nodes.entry(id).or_default().process = reply.process;
+                let node = state.observed.nodes.entry(id).or_default();
+                node.process = reply.process;
+                node.returns_at = reply.returns_in_ms.map(|left| hub.now() + left);
                 if let Err(reason) = reply.result {
                     last_error = Some(Error::Node(id, reason));
                 }
@@ -118,16 +130,6 @@ impl Actions {
             None if records.is_empty() => Err(Error::NoBroker),
             None => Ok(records),
         }
-    }
-
-    async fn validate_together(&self, actions: &[Action]) -> Result<(), Error> {
-        let nodes: BTreeSet<i32> = actions.iter().filter_map(|it| it.node).collect();
-        if actions.is_empty() || nodes.len() < actions.len() {
-            return Err(Error::Invalid("a list of actions must name a different node in each".to_owned()));
-        }
-        self.hub.refresh(POLL_TIMEOUT).await;
-        let view = &self.hub.lock().view;
-        Ok(actions.iter().try_for_each(|action| action.resolved(view).validate(view))?)
     }
 }
 

@@ -179,7 +179,7 @@ impl Lab {
 
     /// Predicts the effects of an action without performing it.
     pub async fn predict(&self, action: &Action) -> Result<Vec<Prediction>, Error> {
-        self.actions.predict(action).await
+        self.actions.predict(&[*action]).await
     }
 
     /// Performs a user's action. Healing all nodes also ends the request rules and cancels the scenario, which

@@ -60,7 +60,7 @@ impl Recovery {
 async fn restart(hub: &Hub, actions: &Arc<Actions>, nodes: &[i32]) -> Result<(), Error> {
     // Predicting validates the action, so an unknown node fails before any other is restarted.
     for &id in nodes {
-        actions.predict(&ActionKind::Restart.on(id)).await?;
+        actions.predict(&[ActionKind::Restart.on(id)]).await?;
     }
 
     for &id in nodes {

@@ -348,7 +348,7 @@ fn led_partitions(state: &State, name: &str) -> Result<i32, Error> {
 pub(crate) async fn delete(hub: &Hub, name: &str) -> Result<(), Error> {
     protect_coordinators(name)?;
     hub.ensure_view().await;
-    all_accepted(hub.admin()?.delete_topics(&[name.to_owned()]).await?)?;
+    all_accepted(hub.admin()?.delete_topics([name]).await?)?;
     hub.refresh(POLL_TIMEOUT).await;
     Ok(())
 }

@@ -1,0 +1,236 @@
+//! Builds the body of `/v1/timeline`: the nodes' events in the order of their clocks.
+//!
+//! A controller records each decision, and the brokers record it again when it reaches them. The timeline has
+//! the controller's event, which gives the reason. A broker's stands in for it if that controller is gone or has
+//! restarted. A leader's proposal of an ISR is shown only while nothing has come of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::BoxFuture;
+use minikafka_model::BrokerId;
+use minikafka_report::{Event, EventKind, EventsQuery, Node, NodeClient, NodeEvents, encode};
+use serde::{Deserialize, Serialize};
+
+use super::roll_call::Nodes;
+
+/// The reasons of the quorum's events that begin or end a leadership, or show that it has no majority.
+const QUORUM_RESULTS: [&str; 2] = ["elected", "no-majority"];
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Timeline {
+    /// Oldest first.
+    pub events: Vec<TimelineEntry>,
+    /// The nodes whose events are missing.
+    pub silent: Vec<SilentNode>,
+    /// The nodes that have restarted or dropped events during the timeline.
+    pub partial: Vec<PartialNode>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TimelineEntry {
+    pub node: Node,
+    #[serde(flatten)]
+    pub event: Event,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SilentNode {
+    pub node: Node,
+    pub reason: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PartialNode {
+    pub node: Node,
+    /// The time of its oldest event.
+    pub since_ms: i64,
+}
+
+/// Collects the events of all nodes. `params` are those of the HTTP request.
+pub fn timeline<'a>(
+    client: &'a dyn NodeClient,
+    params: &BTreeMap<String, String>,
+) -> BoxFuture<'a, Timeline> {
+    let query = encode(&EventsQuery { events_of: params.get("topic").cloned().unwrap_or_default() });
+    Box::pin(async move { merge(Nodes::brief_roll_call(client).await.query_each(&query).await) })
+}
+
+fn merge(responses: Vec<(Node, Result<NodeEvents, String>)>) -> Timeline {
+    let mut timeline = Timeline::default();
+    for (node, response) in responses {
+        match response {
+            Ok(NodeEvents { events, since_ms }) => {
+                let entries = events.into_iter().map(|event| TimelineEntry { node: node.clone(), event });
+                timeline.events.extend(entries);
+                timeline.partial.extend(since_ms.map(|since_ms| PartialNode { node, since_ms }));
+            }
+            Err(reason) => timeline.silent.push(SilentNode { node, reason }),
+        }
+    }
+
+    // Within a millisecond, a decision comes before its effects.
+    timeline.events.sort_by_key(|entry| (entry.event.time_ms, entry.is_of_broker()));
+    let is_shown = select(&timeline.events);
+    let mut is_shown = is_shown.into_iter();
+    timeline.events.retain(|_| is_shown.next() == Some(true));
+
+    // A new cluster's nodes start at different times, before anything happens to a partition.
+    let is_start_up = |entry: &&TimelineEntry| {
+        matches!(entry.event.kind, EventKind::QuorumElection | EventKind::Unfencing | EventKind::Unfenced)
+    };
+    let first = timeline.events.iter().find(|entry| !is_start_up(entry)).map(|entry| entry.event.time_ms);
+    timeline.partial.retain(|node| first.is_some_and(|first| node.since_ms > first));
+    timeline
+}
+
+/// Says for each entry whether it is the one that tells of its occurrence.
+fn select(entries: &[TimelineEntry]) -> Vec<bool> {
+    let decisions = entries.iter().filter(|entry| !entry.is_of_broker() && entry.changes_partition());
+    let decided =
+        BTreeSet::from_iter(decisions.map(|entry| (entry.partition(), entry.event.partition_epoch)));
+    let echoes = fencing_echoes(entries);
+
+    // The last position at which each leader has proposed an ISR, or has learned what became of one.
+    let mut last_of_isr = BTreeMap::new();
+    for (index, entry) in entries.iter().enumerate() {
+        if entry.changes_partition() || entry.event.kind == EventKind::IsrRefused {
+            last_of_isr.insert(entry.partition(), index);
+        }
+    }
+
+    // A broker repeats its registration until it is accepted.
+    let mut refused = BTreeSet::new();
+    let is_shown = |(index, entry): (usize, &TimelineEntry)| {
+        let event = &entry.event;
+        match event.kind {
+            EventKind::QuorumElection => {
+                event.reason.as_deref().is_some_and(|it| QUORUM_RESULTS.contains(&it))
+            }
+            EventKind::RegistrationRefused => !entry.is_of_broker() && refused.insert(event.broker),
+            EventKind::Unfencing => {
+                refused.remove(&event.broker);
+                true
+            }
+            _ if !entry.is_of_broker() => true,
+            EventKind::Fenced | EventKind::Unfenced => !echoes.contains(&index),
+            // The first leader of a partition is not elected.
+            EventKind::Election | EventKind::IsrCommitted => {
+                event.partition_epoch != Some(0)
+                    && !decided.contains(&(entry.partition(), event.partition_epoch))
+            }
+            EventKind::IsrShrink | EventKind::IsrExpand => {
+                last_of_isr.get(&entry.partition()) == Some(&index)
+            }
+            // The controller records its refusals, and a rejected fetch is a part of every election.
+            EventKind::IsrRefused | EventKind::Fencing => false,
+            _ => true,
+        }
+    };
+    entries.iter().enumerate().map(is_shown).collect()
+}
+
+/// The positions at which a broker notes that it is fenced or unfenced, next to a controller's event that says
+/// the same.
+fn fencing_echoes(entries: &[TimelineEntry]) -> BTreeSet<usize> {
+    let mut by_broker = BTreeMap::<BrokerId, Vec<(usize, bool)>>::new();
+    for (index, TimelineEntry { node, event }) in entries.iter().enumerate() {
+        let (broker, is_fenced) = match (node, event.kind) {
+            (Node::Controller(_), EventKind::Fencing) => (event.broker, true),
+            (Node::Controller(_), EventKind::Unfencing) => (event.broker, false),
+            (Node::Broker(id), EventKind::Fenced) => (Some(*id), true),
+            (Node::Broker(id), EventKind::Unfenced) => (Some(*id), false),
+            _ => continue,
+        };
+        if let Some(broker) = broker {
+            by_broker.entry(broker).or_default().push((index, is_fenced));
+        }
+    }
+
+    let runs = by_broker.values().flat_map(|changes| changes.chunk_by(|one, next| one.1 == next.1));
+    let decided = runs.filter(|run| run.iter().any(|(index, _)| !entries[*index].is_of_broker()));
+    decided.flatten().map(|(index, _)| *index).collect()
+}
+
+impl TimelineEntry {
+    fn is_of_broker(&self) -> bool {
+        matches!(self.node, Node::Broker(_))
+    }
+
+    fn partition(&self) -> (Option<&str>, Option<i32>) {
+        (self.event.topic.as_deref(), self.event.partition)
+    }
+
+    /// Whether it decides, proposes or learns of a leader or an ISR.
+    fn changes_partition(&self) -> bool {
+        use EventKind::{Election, IsrCommitted, IsrExpand, IsrShrink};
+        matches!(self.event.kind, Election | IsrShrink | IsrExpand | IsrCommitted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Each event is its time, its kind and its other fields.
+    fn node(name: &str, events: &[(i64, &str, Value)]) -> (Node, Result<NodeEvents, String>) {
+        let recorded = events.iter().map(|(time_ms, kind, fields)| {
+            let mut event = json!({"seq": 1, "time_ms": time_ms, "kind": kind, "text": ""});
+            event.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            event
+        });
+        let query = EventsQuery { events_of: String::new() };
+        (Node::parse(name).unwrap(), Ok(query.select(&Vec::from_iter(recorded))))
+    }
+
+    fn epoch(partition_epoch: i32) -> Value {
+        json!({"topic": "t", "partition": 0, "partition_epoch": partition_epoch})
+    }
+
+    fn leader() -> (Node, Result<NodeEvents, String>) {
+        let partition = json!({"topic": "t", "partition": 0});
+        node(
+            "broker 1",
+            &[
+                (1, "recovery", json!({})),
+                (3, "unfenced", json!({})),
+                (4, "election", epoch(0)),
+                (10, "isr_shrink", partition.clone()),
+                (12, "isr_committed", epoch(1)),
+                (13, "isr_committed", json!({"topic": "__consumer_offsets", "partition": 0})),
+                (20, "refusal", partition.clone()),
+                (30, "isr_shrink", partition),
+            ],
+        )
+    }
+
+    fn times(timeline: &Timeline) -> Vec<i64> {
+        timeline.events.iter().map(|entry| entry.event.time_ms).collect()
+    }
+
+    #[test]
+    fn a_decision_is_told_once_by_the_controller_and_only_an_open_proposal_by_the_leader() {
+        let decisions = [
+            (0, "quorum_election", json!({"reason": "election-started"})),
+            (1, "quorum_election", json!({"reason": "elected"})),
+            (2, "unfencing", json!({"broker": 1})),
+            (11, "isr_shrink", epoch(1)),
+            (40, "registration_refused", json!({"broker": 2})),
+            (41, "registration_refused", json!({"broker": 2})),
+        ];
+        let timeline = merge(vec![leader(), node("controller 101", &decisions)]);
+        assert_eq!(times(&timeline), [1, 2, 11, 20, 30, 40]);
+        assert!(timeline.silent.is_empty() && timeline.partial.is_empty());
+    }
+
+    #[test]
+    fn the_leader_stands_in_for_a_controller_that_is_silent_or_has_restarted() {
+        let silent = (Node::Controller("101".to_owned()), Err("refused".to_owned()));
+        let restarted = node("controller 102", &[(25, "quorum_leader", json!({}))]);
+        let timeline = merge(vec![leader(), silent, restarted]);
+        assert_eq!(times(&timeline), [3, 12, 20, 30]);
+        assert_eq!(timeline.silent[0].node.to_string(), "controller 101");
+        assert_eq!(Vec::from_iter(timeline.partial.iter().map(|node| node.since_ms)), [25]);
+    }
+}

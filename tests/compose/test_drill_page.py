@@ -1,0 +1,15 @@
+"""The guide's drill works in Compose."""
+
+from drill import COMPOSE_LINES, run_drill
+from lab import Compose
+
+
+def test_the_drill_prints_what_the_page_shows():
+    compose = Compose("combined", MINIKAFKA_FETCHERS="3")
+    try:
+        # tests/compose/run has built the image.
+        run_drill(COMPOSE_LINES, lambda script: compose.run("bash", "-c", script.replace(" --build", "")))
+        configs = compose.inside("kafka1", "minikafka", "configs", "describe", "--broker", "1")
+        assert ["num.replica.fetchers", "3"] in [line.split()[:2] for line in configs.splitlines()]
+    finally:
+        compose.__exit__()
