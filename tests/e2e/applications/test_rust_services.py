@@ -43,11 +43,14 @@ def offsets_and_members(c, group):
 
 
 def test_the_manual_quotes_the_examples():
-    pages = "".join((ROOT / it).read_text() for it in ["docs/using/client.md", "README.md", "README.zh.md"])
+    pages = ["docs/using/client.md", "docs/using/tests.md", "README.md", "README.zh.md"]
+    pages = "".join((ROOT / it).read_text() for it in pages)
     quotes = re.findall(r"```rust\n// (\w+\.rs)\n(.*?)```", pages, re.DOTALL)
-    assert {name for name, _ in quotes} == {"acks.rs", "web.rs", "group.rs", "pipeline.rs", "workers.rs"}
+    examples = {"acks.rs", "web.rs", "group.rs", "pipeline.rs", "workers.rs"}
+    assert {name for name, _ in quotes} == {*examples, "write_errors.rs"}
     for name, code in quotes:
-        source = " ".join((ROOT / "client/examples" / name).read_text().split())
+        directory = "client/examples" if name in examples else "testing/tests/it"
+        source = " ".join((ROOT / directory / name).read_text().split())
         for paragraph in code.split("\n\n"):
             assert " ".join(paragraph.split()) in source
 

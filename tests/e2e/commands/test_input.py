@@ -250,7 +250,7 @@ def test_the_console_producer_skips_a_long_line(node, topic):
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_completions(shell):
-    assert b"replication-factor" in minikafka("completions", shell).stdout_bytes
+    assert b"MINIKAFKA_COMPLETE" in minikafka("completions", shell).stdout_bytes
 
 
 def test_the_client_file_supplies_the_brokers_unless_a_flag_does(node, tmp_path):

@@ -5,6 +5,7 @@ import json
 import pytest
 from config_support import small_cluster, wait
 from record_commands import run
+from runner import FAILURE, minikafka
 
 LAG = "replica.lag.time.max.ms"
 
@@ -41,15 +42,33 @@ def test_a_brokers_key_on_a_topic_names_the_flag(c, topic):
 
 
 def test_a_thread_count_names_steps_that_work(c):
+    key = "num.recovery.threads.per.data.dir"
+    text = refusal(c, "set", "--all-brokers", f"{key}=8")
+    assert f"{key} is 2, and one change can at most double it" in text
+    assert "set it to 4, then to 8" in text and "Exception" not in text
+
+    run(c, "configs", "set", "--all-brokers", f"{key}=4")
+    wait("the second step is taken", lambda: run(c, "configs", "set", "--all-brokers", f"{key}=8"))
+
+
+@pytest.mark.parametrize("entity", ["--all-brokers", "--broker=1"])
+def test_the_fetcher_count_takes_its_steps_by_itself(c, entity):
     key = "num.replica.fetchers"
-    text = refusal(c, "set", "--all-brokers", f"{key}=4")
-    assert f"{key} is 1, and one change can at most double it" in text
-    assert "set it to 2, then to 4" in text and "Exception" not in text
 
-    run(c, "configs", "set", "--all-brokers", f"{key}=2")
-    wait("the second step is taken", lambda: run(c, "configs", "set", "--all-brokers", f"{key}=4"))
+    def configs(line, **options):
+        return minikafka(f"configs {line}", bootstrap=c.bootstrap, **options)
 
-    def refuses_the_way_back():
-        return "set it to 2, then to 1" in refusal(c, "unset", "--all-brokers", key, "--validate-only")
+    def count():
+        entries = configs("describe --broker 1 --all -o json").json()["configs"]
+        return next(entry["value"] for entry in entries if entry["name"] == key)
 
-    wait("it cannot be quartered", refuses_the_way_back)
+    tool = f"kafka-configs.sh --alter --entity-type brokers --entity-default --add-config {key}=9"
+    assert "double the current value 1" in minikafka(tool, bootstrap=c.bootstrap, code=FAILURE).output
+    assert "could be" in configs(f"set {entity} {key}=9 --validate-only").stdout
+    configs(f"set {entity} {key}=9 log.retention.ms=never", code=FAILURE)
+    assert count() == "1"
+
+    assert configs(f"set {entity} {key}=9").stderr.count("on the way to 9") == 3
+    wait("it is set", lambda: count() == "9")
+    configs(f"unset {entity} {key}")
+    wait("it is unset", lambda: count() == "1")
