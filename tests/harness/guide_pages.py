@@ -16,7 +16,8 @@ def experiments(directory):
     found = [
         text.split("\n", 1) for page in sorted(directory.glob("*.md")) for _, text in blocks(page, "console")
     ]
-    return {command.removeprefix("$ minikafka lab scenario "): output for command, output in found}
+    prefix = "$ minikafka lab scenario "
+    return {command.removeprefix(prefix): output for command, output in found if command.startswith(prefix)}
 
 
 def stable(output):

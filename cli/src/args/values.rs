@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Timestamp};
+use jiff::{Span, SpanRelativeTo, Timestamp, ZonedDateTime};
 use minikafka_command::duration;
 
 /// One topic, given by position or with `--topic`.
@@ -86,16 +86,27 @@ pub(super) fn position(text: &str) -> Result<Position, String> {
         _ if let Ok(offset) = text.parse() => return Ok(Position::Offset(offset)),
         _ if let Some(time) = text.strip_prefix('@') => unix_millis(time.parse().map_err(|_| invalid())?)?,
         _ if let Ok(time) = text.parse::<Timestamp>() => time.as_millisecond(),
-        _ if starts_with_year => local_time(text).map_err(|error| error.to_string())?.as_millisecond(),
+        _ if starts_with_year => local_time(text)?.as_millisecond(),
         _ => time_ago(text.parse().map_err(|_| invalid())?)?.as_millisecond(),
     };
     // In a request, a negative time means the start or the end of the log.
     Ok(Position::Time(millis.max(0)))
 }
 
-/// Reads a date or a time without an offset, which ISO 8601 defines as local.
-fn local_time(text: &str) -> Result<Timestamp, jiff::Error> {
-    TimeZone::system().to_timestamp(text.parse::<DateTime>()?)
+/// Reads a date or a time without an offset. It is in the zone that it names in brackets, or else in this machine's.
+fn local_time(text: &str) -> Result<Timestamp, String> {
+    if text.ends_with(']') {
+        return text.parse::<ZonedDateTime>().map(Timestamp::from).map_err(|error| error.to_string());
+    }
+    let zone = match (TimeZone::try_system(), std::env::var("TZ")) {
+        (Ok(zone), _) => zone,
+        (Err(_), Ok(name)) => {
+            return Err(format!("TZ={name} is no known time zone; add an offset such as +01:00"));
+        }
+        // A container has no zone.
+        (Err(_), Err(_)) => TimeZone::UTC,
+    };
+    text.parse::<DateTime>().and_then(|time| zone.to_timestamp(time)).map_err(|error| error.to_string())
 }
 
 fn time_ago(span: Span) -> Result<Timestamp, String> {

@@ -112,12 +112,16 @@ fn is_cordoned(id: BrokerId, versions: Option<&ClusterVersions>) -> Option<bool>
 fn table(cluster: &ClusterDescription, active: Option<i32>, versions: Option<&ClusterVersions>) -> String {
     let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE"]);
     for (id, node) in &cluster.nodes {
+        let name = format!("broker {id}");
+        let is_silent =
+            versions.is_some_and(|it| it.nodes.iter().any(|it| it.node == name && it.release.is_none()));
+        let state = if is_silent && node.fenced == Some(false) { "no response" } else { state(node) };
         let cordon = if is_cordoned(*id, versions) == Some(true) { ", cordoned" } else { "" };
         table.add_row([
             id.to_string(),
             node.broker.address.to_string(),
             node.broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            format!("{}{cordon}", state(node)),
+            format!("{state}{cordon}"),
         ]);
     }
     let active = active.map_or_else(|| "none has answered".to_owned(), |id| id.to_string());

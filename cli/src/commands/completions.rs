@@ -2,16 +2,19 @@
 //!
 //! clap completes commands and flags. Topics and groups come from the cluster that the typed flags name.
 
-use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, Command, CommandFactory};
-use clap_complete::env::Shells;
+use clap_complete::env::{Bash, Elvish, EnvCompleter, Fish, Powershell, Shells, Zsh};
 use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell};
 use minikafka_client::{Admin, Error};
-use minikafka_command::{BOOTSTRAP, Connection, Failure, Outcome, Output, connect, print_line, run};
+use minikafka_command::{
+    BOOTSTRAP, Connection, Failure, LocalCluster, Outcome, Output, connect, print_line, run,
+};
 
 use crate::args::Arguments;
 
@@ -35,7 +38,71 @@ pub(crate) fn completions(shell: Shell) -> Outcome {
 
 /// Prints the completions and exits, if the script has started this process.
 pub(crate) fn complete_if_asked() {
-    CompleteEnv::with_factory(|| with_names(Arguments::command())).var(VARIABLE).complete();
+    let shells = Shells(&[&JoiningBash, &Elvish, &Fish, &Powershell, &Zsh]);
+    CompleteEnv::with_factory(|| with_names(Arguments::command())).var(VARIABLE).shells(shells).complete();
+}
+
+/// bash passes `host:9092` as three words, which clap would take for three arguments.
+struct JoiningBash;
+
+impl EnvCompleter for JoiningBash {
+    fn name(&self) -> &'static str {
+        Bash.name()
+    }
+
+    fn is(&self, name: &str) -> bool {
+        Bash.is(name)
+    }
+
+    fn write_registration(
+        &self,
+        variable: &str,
+        name: &str,
+        binary: &str,
+        completer: &str,
+        out: &mut dyn io::Write,
+    ) -> io::Result<()> {
+        Bash.write_registration(variable, name, binary, completer, out)
+    }
+
+    fn write_complete(
+        &self,
+        command: &mut Command,
+        mut words: Vec<OsString>,
+        directory: Option<&Path>,
+        out: &mut dyn io::Write,
+    ) -> io::Result<()> {
+        // clap's script sets these variables.
+        let variable = |name| std::env::var(name).map_err(io::Error::other);
+        words.truncate(variable("_CLAP_COMPLETE_INDEX")?.parse::<usize>().map_err(io::Error::other)? + 1);
+        let typed_length = words.last().map_or(0, |word| word.len());
+        let words = joined(words);
+        let Some(last) = words.last() else { return Ok(()) };
+
+        // bash replaces only its own last word, which is the end of ours.
+        let kept = last.len().saturating_sub(typed_length);
+        let index = words.len() - 1;
+        let found = clap_complete::engine::complete(
+            command,
+            words.iter().map(Into::into).collect(),
+            index,
+            directory,
+        )?;
+        let values = Vec::from_iter(found.iter().filter_map(|it| it.get_value().to_str()?.get(kept..)));
+        out.write_all(values.join(&variable("_CLAP_IFS")?).as_bytes())
+    }
+}
+
+/// Joins the words that bash has split at `:` and `=`.
+fn joined(split: impl IntoIterator<Item = OsString>) -> Vec<String> {
+    let mut words = Vec::<String>::new();
+    for word in split.into_iter().map(|word| word.to_string_lossy().into_owned()) {
+        match words.last_mut() {
+            Some(last) if word == ":" || word == "=" || last.ends_with([':', '=']) => last.push_str(&word),
+            _ => words.push(word),
+        }
+    }
+    words
 }
 
 /// Adds a completer to every argument that takes a topic or a group, as its value name shows.
@@ -44,7 +111,9 @@ fn with_names(command: Command) -> Command {
         return command;
     }
     let with_completer = |arg: Arg| match arg.get_value_names().and_then(<[_]>::first) {
-        Some(name) if name.contains("TOPIC") => arg.add(ArgValueCompleter::new(topics)),
+        Some(name) if name == "TOPIC" || name == "TOPIC[:PARTITION]" => {
+            arg.add(ArgValueCompleter::new(topics))
+        }
         // The first of the words of `configs set` and `unset` may be a topic.
         _ if arg.is_positional() && matches!(arg.get_id().as_str(), "values" | "keys") => {
             arg.add(ArgValueCompleter::new(topics))
@@ -81,32 +150,26 @@ fn candidates(
 
 /// The connection flags on the line that is being completed, with their variables and defaults.
 fn typed_connection() -> Connection {
-    let line = std::env::args_os().skip_while(|word| word != "--").skip(1);
-    let mut words = Vec::<String>::new();
-    for word in line.map(|word| word.to_string_lossy().into_owned()) {
-        // bash passes `host:9092` as three words.
-        match words.last_mut() {
-            Some(last) if word == ":" || word == "=" || last.ends_with([':', '=']) => last.push_str(&word),
-            _ => words.push(word),
-        }
-    }
-
+    let words = joined(std::env::args_os().skip_while(|word| word != "--").skip(1));
     let parsed = Arguments::command().ignore_errors(true).try_get_matches_from(words).unwrap_or_default();
     let mut matches = &parsed;
     while let Some((_, inner)) = matches.subcommand() {
         matches = inner;
     }
     let bootstrap = matches.try_get_one::<String>("bootstrap").ok().flatten();
-    if bootstrap.is_none() || matches.value_source("bootstrap") == Some(ValueSource::DefaultValue) {
-        minikafka_command::allow_local_cluster();
-    }
-
     let set = matches.try_get_many::<(String, String)>("set").ok().flatten();
-    Connection {
+    let flags = Connection {
         bootstrap: bootstrap.map_or(BOOTSTRAP, String::as_str).to_owned(),
         timeout: Some(TIMEOUT),
         set: set.into_iter().flatten().cloned().collect(),
         command_config: matches.try_get_one::<PathBuf>("command_config").ok().flatten().cloned(),
         output: Output::Table,
+    };
+
+    let has_address =
+        bootstrap.is_some() && matches.value_source("bootstrap") != Some(ValueSource::DefaultValue);
+    match LocalCluster::running_here() {
+        Some(local) if !has_address && !flags.names_cluster() => local.apply(&flags),
+        _ => flags,
     }
 }

@@ -30,6 +30,11 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
     if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_))) {
         return Err(Failure::usage("--to takes end, an offset or a time"));
     }
+    if let (Some(Position::Time(from)), Some(Position::Time(to))) = (args.from, args.to)
+        && from > to
+    {
+        return Err(Failure::usage("--from is later than --to; swap them"));
+    }
     if let Some(group) = &args.group {
         return run_member(LEAVE_GRACE, async |interrupts| {
             join_group(args, group, &printer, interrupts).await

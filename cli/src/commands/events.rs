@@ -8,6 +8,12 @@ use super::diagnostics;
 use crate::args::Events;
 
 pub(crate) fn events(args: &Events) -> Outcome {
+    if let Some((topic, _)) = args.topic.as_ref().and_then(|it| it.split_once(':')) {
+        return Err(Failure::usage(format!(
+            "events takes a topic, not a partition; pass {}",
+            printable(topic)
+        )));
+    }
     let params = Vec::from_iter(args.topic.iter().map(|topic| ("topic", topic.clone())));
     let response = diagnostics::query(&args.target, "timeline", &params)?;
     let timeline: Timeline = serde_json::from_value(response).map_err(Failure::error)?;

@@ -69,6 +69,11 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
 
 /// Polls an action's record until no prediction is pending, or the server no longer lists the action.
 async fn wait_for_predictions(server: &LabServer, mut record: Value) -> Outcome<Value> {
+    if items(&record["predictions"]).next().is_none() {
+        errln!(
+            "note: the lab predicts no effect to wait for; `minikafka wait` waits for a state that you name"
+        );
+    }
     while items(&record["predictions"]).any(|it| it["status"] == "pending") {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(current) = get_tables(server).await?.actions.remove(&record["id"].to_string()) else {

@@ -69,6 +69,9 @@ pub(super) async fn check(
         return Ok(Err(match (code, index) {
             (None, _) => "no broker responds at its advertised address".to_owned(),
             (Some(Some(ErrorCode::None)), Some(index)) => format!("topic {topic} has no partition {index}"),
+            (Some(Some(ErrorCode::UnknownTopicOrPartition)), _) => {
+                format!("topic {topic} does not exist (a partition is written TOPIC:PARTITION)")
+            }
             (Some(code), _) => format!("topic {topic}: {}", code.unwrap_or(ErrorCode::UnknownServerError)),
         }));
     }
@@ -77,7 +80,11 @@ pub(super) async fn check(
             return Ok(Err(format!("{}, but that broker does not confirm it", describe(topic, state))));
         }
         if !is_wanted(state) {
-            return Ok(Err(describe(topic, state)));
+            return Ok(Err(format!(
+                "{}; its replicas are {}",
+                describe(topic, state),
+                ids(&state.replica_nodes)
+            )));
         }
     }
 
@@ -89,12 +96,16 @@ pub(super) async fn check(
     Ok(Ok(listed.join("; ")))
 }
 
+fn ids(brokers: &[i32]) -> String {
+    Vec::from_iter(brokers.iter().map(i32::to_string)).join(",")
+}
+
 fn describe(topic: &str, state: &MetadataPartition) -> String {
     let leader = match state.leader_id {
         NO_LEADER => "no leader".to_owned(),
         id => format!("leader {id}"),
     };
-    let isr = match Vec::from_iter(state.isr_nodes.iter().map(i32::to_string)).join(",") {
+    let isr = match ids(&state.isr_nodes) {
         members if members.is_empty() => "an empty ISR".to_owned(),
         members => format!("ISR {members}"),
     };

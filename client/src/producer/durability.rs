@@ -210,7 +210,8 @@ impl DurabilityCache {
             let next_lookup_in = if uses_zookeeper { Duration::MAX } else { next_lookup_in };
             select! {
                 biased;
-                () = wanted => {}
+                // Once the minimum is lowered, no write fails, so the last failure must leave a short backoff.
+                () = wanted => lookups_with_small_isr = 0,
                 () = self.until_isr_shrinks(topic, isr_at_lookup), if is_required => {}
                 () = sleep(next_lookup_in) => {}
             }
@@ -254,7 +255,7 @@ impl DurabilityCache {
         });
         if shrunk.await.is_err() {
             // The client is closed.
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

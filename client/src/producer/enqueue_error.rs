@@ -104,7 +104,7 @@ impl EnqueueError {
 
     /// Whether the record itself is the problem. See [`SendError::is_record_at_fault`](crate::SendError::is_record_at_fault).
     pub fn is_record_at_fault(&self) -> bool {
-        matches!(self, EnqueueError::TooLarge { .. } | EnqueueError::NoSuchPartition { .. })
+        matches!(self, EnqueueError::TooLarge { .. })
             || self.kafka_code() == Some(ErrorCode::InvalidTopicException)
     }
 

@@ -53,6 +53,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::Acks;
 use crate::deadline::{call_started, one_call};
+use crate::error::Error;
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION, TopicView, is_topic_refused};
 use crate::metrics::Metrics;
 pub use crate::record::Record;
@@ -196,7 +197,7 @@ impl Producer {
 
             match record.partition.filter(|partition| !topic.partitions.contains_key(partition)) {
                 Some(partition) if may_be_new_partition => {
-                    self.await_partition(&record.topic, partition, deadline).await;
+                    self.await_partition(&record.topic, partition, deadline).await?;
                     may_be_new_partition = false;
                 }
                 Some(partition) => return Err(no_such_partition(topic, partition)),
@@ -324,22 +325,37 @@ impl Producer {
     }
 
     /// Refreshes the metadata until `partition` appears. A partition that was just added takes time to reach
-    /// all brokers, so this gives up only after two refreshes and [`METADATA_PROPAGATION`], or at `deadline`.
-    async fn await_partition(&self, topic: &str, partition: PartitionIndex, deadline: Instant) {
-        let cache = &self.core.shared.metadata_cache;
+    /// all brokers, so this gives up only after [`METADATA_PROPAGATION`], or at `deadline`. The caller reports a
+    /// partition that is still missing.
+    ///
+    /// # Errors
+    /// Fails if no refresh has succeeded, because older metadata proves nothing.
+    async fn await_partition(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        deadline: Instant,
+    ) -> Result<(), EnqueueError> {
+        let Shared { config, metadata_cache: cache, .. } = &*self.core.shared;
         let mut updates = cache.subscribe();
         let started = Instant::now();
-        // Wait for two refreshes: the next to complete may have started before the partition was added.
-        let conclusive_refresh = updates.borrow().tries + 2;
 
         let decided = updates.wait_for(|state| {
             // This runs at once and after each refresh, so each refresh requests the next.
             cache.refresh();
             let exists = state.view.partition(topic, partition).is_some();
-            exists || (state.tries >= conclusive_refresh && started.elapsed() >= METADATA_PROPAGATION)
+            exists || (state.requested > Some(started) && started.elapsed() >= METADATA_PROPAGATION)
         });
-        // The caller reports a partition that is still missing.
-        let _ = tokio::time::timeout_at(deadline, decided).await;
+        let is_decided = tokio::time::timeout_at(deadline, decided).await.is_ok();
+
+        let state = updates.borrow();
+        if is_decided || state.requested > Some(started) {
+            return Ok(());
+        }
+        let what = format!("finding partition {partition} of topic {topic}");
+        let error =
+            Error::TimedOut { what, after: config.max_block, last: state.error.clone().map(Box::new) };
+        Err(EnqueueError::Metadata { topic: topic.to_owned(), error })
     }
 
     /// Chooses the partition and adds the record to its batch.

@@ -58,14 +58,15 @@ impl SendError {
         }
     }
 
-    /// Whether the record itself is the problem: it is too large, its key or timestamp is invalid, or it names
-    /// an illegal topic or a partition that the topic lacks. Set such a record aside, and go on with the next.
+    /// Whether the record itself is the problem: it is too large, its key or its own timestamp is invalid, or
+    /// its topic's name is illegal. Set such a record aside, and go on with the next.
     ///
-    /// Otherwise keep it, even if the error is not retriable. A weak topic or a missing permission fails
-    /// every record until someone fixes it.
+    /// Otherwise keep it, even if the error is not retriable. A weak topic, a missing partition or a missing
+    /// permission fails every record until someone fixes it.
     pub fn is_record_at_fault(&self) -> bool {
         match &self.cause {
             SendFailure::Enqueue(error) => error.is_record_at_fault(),
+            SendFailure::Delivery(error) if self.record.timestamp.is_some() => error.is_record_invalid(),
             SendFailure::Delivery(error) => error.is_record_at_fault(),
         }
     }

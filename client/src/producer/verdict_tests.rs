@@ -74,7 +74,8 @@ async fn a_small_isr_makes_an_idle_producer_watch_the_minimum_until_it_recovers(
 async fn only_a_record_that_is_refused_for_itself_is_at_fault() {
     for (code, records, is_at_fault) in [
         (ErrorCode::MessageTooLarge, 1, true),
-        (ErrorCode::InvalidTimestamp, 1, true),
+        // The client has set the timestamp.
+        (ErrorCode::InvalidTimestamp, 1, false),
         (ErrorCode::InvalidRecord, 1, true),
         // The broker does not say which of them is invalid.
         (ErrorCode::InvalidRecord, 2, false),
@@ -90,11 +91,25 @@ async fn only_a_record_that_is_refused_for_itself_is_at_fault() {
     }
 
     let broker = Scripted::start(1).await;
+    broker.script(ApiKey::Produce, [1], Action::Refuse(ErrorCode::InvalidTimestamp.code()));
     let producer = broker.client(&[("max.request.size", "500")]).producer();
-    for record in [record(), Record::to(TOPIC).partition(9), Record::to("bad name")] {
+    for record in [record(), Record::to(TOPIC).timestamp(1), Record::to("bad name")] {
         let error = producer.send_and_wait(record).await.expect_err("refused");
         assert!(error.is_record_at_fault(), "{error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_new_metadata_shows_that_a_partition_is_missing() {
+    let broker = Scripted::start(1).await;
+    let producer = broker.client(&[]).producer();
+    let to_missing = || producer.send_and_wait(Record::to(TOPIC).partition(9));
+    let error = to_missing().await.expect_err("refused");
+    assert!(!error.is_retriable() && !error.is_record_at_fault(), "{error}");
+
+    broker.script(ApiKey::Metadata, 1..10_000, Action::ServeWithoutResponse);
+    let error = to_missing().await.expect_err("timed out");
+    assert!(error.is_retriable() && !error.is_record_at_fault(), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

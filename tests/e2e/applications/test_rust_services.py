@@ -109,7 +109,7 @@ def test_the_workers_copy_what_the_web_handler_has_stored(c, request):
         eventually("it listens", lambda: call("metrics"), 60)
         assert [call("orders", b"order")[0] for _ in range(5)] == [201] * 5
         status, text = call("orders", bytes(1_500_000))
-        assert status == 500 and "max.request.size" in text
+        assert status == 422 and "max.request.size" in text
         assert json.loads(call("metrics")[1])["total"]["records"] == 5
         stop(web)
 

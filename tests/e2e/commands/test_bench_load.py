@@ -15,7 +15,7 @@ LOAD = "bench fetchers --load 150MB --brokers 6 --partitions 600"
     [
         (LOAD, "--rtt"),
         (f"{LOAD} --rtt 2,35", "--rtt takes the one value"),
-        ("bench fetchers --load 150 --partitions 6 --rtt 1", "with its unit"),
+        ("bench fetchers --load 150 --partitions 6 --rtt 1", "with a unit"),
         ("bench fetchers --brokers 6", "--load"),
     ],
 )

@@ -83,8 +83,16 @@ def test_the_status_says_when_faults_end_and_leaders_return(c):
         assert re.search(ending, status), status
 
 
+def test_nothing_is_predicted_beyond_the_end_of_another_fault(c):
+    lab(c, "pause 2 --for 3s")
+    assert "is fenced" not in lab(c, "pause 3 --wait")
+
+
 def test_cluster_info_names_the_controller_and_keeps_the_releases_for_json(c):
     text = run(c, "cluster info").stdout
     assert "Active controller: 101" in text and not re.search("Founding|Finalized|LEVEL", text), text
     info = run(c, "cluster info -o json").json()
     assert info["active_controller"] == 101 and len(info["versions"]["nodes"]) == 4
+
+    c.brokers[2].kill()
+    assert re.search(r"^ 2 .* (no response|fenced)", run(c, "cluster info").stdout, re.MULTILINE)

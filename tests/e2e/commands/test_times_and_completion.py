@@ -44,9 +44,15 @@ def test_consume_reads_between_two_times(c, flags, values):
 def test_a_time_without_an_offset_is_local(c):
     moment = datetime.now(UTC) - timedelta(hours=1)
     local = moment.astimezone(timezone(timedelta(hours=8)))
-    for text in (moment.isoformat(), local.isoformat(), f"{local:%Y-%m-%d %H:%M}"):
+    for text in (moment.isoformat(), local.isoformat(), f"{local:%Y-%m-%d %H:%M}", f"{moment:%FT%T}[UTC]"):
         found = run(c, "offsets orders -o json --at", text, env={"TZ": "CST-8"}).json()
         assert found["partitions"][0]["offset"] == 2, text
+
+
+def test_an_unknown_zone_and_reversed_times_are_refused(c):
+    refused = run(c, "offsets orders --at 2027-01-08T09:30", env={"TZ": "Europe/Berln"}, code=2)
+    assert "TZ=Europe/Berln is no known time zone" in refused.stderr
+    assert "swap them" in run(c, "consume orders --from -1h --to -2h", code=2).stderr
 
 
 def test_a_group_goes_back_by_a_time(c):
@@ -70,6 +76,7 @@ def test_completion_offers_flags_topics_and_groups(c):
     host, port = c.bootstrap.split(":")
     assert complete("topic", "create", "--repl") == ["--replication-factor"]
     assert complete("consume", "-b", host, ":", port, "--topic", "o") == ["orders"]
-    assert complete("consume", "-b", c.bootstrap, "o") == ["orders"]
-    assert complete("group", "describe", "-b", c.bootstrap, "bill") == ["billing"]
+    assert complete("consume", "-b", host, ":", port, "o") == ["orders"]
+    assert complete("consume", "-b", host, ":", port, "--topic", "=", "o") == ["orders"]
+    assert complete("group", "describe", "-b", host, ":", port, "bill") == ["billing"]
     assert complete("topic", "create", "-b", c.bootstrap, "o") == []

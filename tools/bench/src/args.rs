@@ -682,9 +682,9 @@ fn milliseconds(text: &str) -> Result<u64, String> {
 
 /// Parses `--load`. A bare number is refused, because it could mean bytes, megabytes or records.
 fn load(text: &str) -> Result<u64, &'static str> {
-    match byte_rate(text)? {
-        rate @ 1.. if text.contains(char::is_alphabetic) => Ok(rate),
-        _ => Err("expected a positive rate with its unit, such as 150MB"),
+    match byte_rate(text) {
+        Ok(rate @ 1..) if text.contains(char::is_alphabetic) => Ok(rate),
+        _ => Err("expected bytes per second with a unit, such as 150MB"),
     }
 }
 

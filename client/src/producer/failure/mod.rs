@@ -359,7 +359,13 @@ impl ProduceError {
     }
 
     /// Whether the record itself is the problem. See [`SendError::is_record_at_fault`](crate::SendError::is_record_at_fault).
+    /// Without the record, an invalid timestamp may be the fault of this machine's clock, so it does not count.
     pub fn is_record_at_fault(&self) -> bool {
+        self.is_record_invalid() && self.kafka_code() != Some(ErrorCode::InvalidTimestamp)
+    }
+
+    /// Whether the leader has named this record as invalid.
+    pub(super) fn is_record_invalid(&self) -> bool {
         self.0.history.is_record_invalid
     }
 

@@ -171,8 +171,7 @@ impl Contract {
             SendFailure::Enqueue(error) => error.is_record_at_fault(),
             SendFailure::Delivery(error) => error.is_record_at_fault(),
         };
-        let is_bad = matches!(send.kind, Kind::NoKey | Kind::MissingPartition);
-        ensure(!is_at_fault || is_bad, "a sound record is blamed")?;
+        ensure(!is_at_fault || matches!(send.kind, Kind::NoKey), "a sound record is blamed")?;
 
         let shares_batch_with_invalid = code == Some(ErrorCode::InvalidRecord);
         match send.kind {

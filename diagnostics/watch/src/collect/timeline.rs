@@ -74,20 +74,19 @@ fn merge(responses: Vec<(Node, Result<NodeEvents, String>)>) -> Timeline {
     let mut is_shown = is_shown.into_iter();
     timeline.events.retain(|_| is_shown.next() == Some(true));
 
-    // A new cluster's nodes start at different times, before anything happens to a partition.
-    let is_start_up = |entry: &&TimelineEntry| {
-        matches!(entry.event.kind, EventKind::QuorumElection | EventKind::Unfencing | EventKind::Unfenced)
-    };
-    let first = timeline.events.iter().find(|entry| !is_start_up(entry)).map(|entry| entry.event.time_ms);
+    // A new cluster's nodes start at different times, but before a broker is unfenced.
+    let first = timeline.events.iter().find(|entry| entry.event.kind != EventKind::QuorumElection);
+    let first = first.map(|entry| entry.event.time_ms);
     timeline.partial.retain(|node| first.is_some_and(|first| node.since_ms > first));
     timeline
 }
 
 /// Says for each entry whether it is the one that tells of its occurrence.
 fn select(entries: &[TimelineEntry]) -> Vec<bool> {
-    let decisions = entries.iter().filter(|entry| !entry.is_of_broker() && entry.changes_partition());
-    let decided =
-        BTreeSet::from_iter(decisions.map(|entry| (entry.partition(), entry.event.partition_epoch)));
+    let states = partition_states(entries);
+    let decisions =
+        entries.iter().zip(&states).filter(|(it, _)| !it.is_of_broker() && it.changes_partition());
+    let decided = BTreeSet::from_iter(decisions.map(|(_, state)| state));
     let echoes = fencing_echoes(entries);
 
     // The last position at which each leader has proposed an ISR, or has learned what became of one.
@@ -115,8 +114,7 @@ fn select(entries: &[TimelineEntry]) -> Vec<bool> {
             EventKind::Fenced | EventKind::Unfenced => !echoes.contains(&index),
             // The first leader of a partition is not elected.
             EventKind::Election | EventKind::IsrCommitted => {
-                event.partition_epoch != Some(0)
-                    && !decided.contains(&(entry.partition(), event.partition_epoch))
+                event.partition_epoch != Some(0) && !decided.contains(&states[index])
             }
             EventKind::IsrShrink | EventKind::IsrExpand => {
                 last_of_isr.get(&entry.partition()) == Some(&index)
@@ -127,6 +125,18 @@ fn select(entries: &[TimelineEntry]) -> Vec<bool> {
         }
     };
     entries.iter().enumerate().map(is_shown).collect()
+}
+
+/// Identifies for each entry the state of the partition that it tells of. Partition epochs start again when a
+/// topic is recreated, so this counts the creations, which a leader records as an election with epoch 0.
+fn partition_states(entries: &[TimelineEntry]) -> Vec<impl Ord> {
+    let mut creations = BTreeMap::new();
+    Vec::from_iter(entries.iter().map(|entry| {
+        let epoch = entry.event.partition_epoch;
+        let count = creations.entry(entry.partition()).or_insert(0);
+        *count += u32::from(entry.event.kind == EventKind::Election && epoch == Some(0));
+        (entry.partition(), *count, epoch)
+    }))
 }
 
 /// The positions at which a broker notes that it is fenced or unfenced, next to a controller's event that says
@@ -232,5 +242,19 @@ mod tests {
         assert_eq!(times(&timeline), [3, 12, 20, 30]);
         assert_eq!(timeline.silent[0].node.to_string(), "controller 101");
         assert_eq!(Vec::from_iter(timeline.partial.iter().map(|node| node.since_ms)), [25]);
+    }
+
+    #[test]
+    fn a_restart_is_noted_even_if_it_has_erased_all_but_the_start_of_the_cluster() {
+        let broker = node("broker 1", &[(1, "recovery", json!({})), (3, "unfenced", json!({}))]);
+        let restarted = node("controller 101", &[(25, "quorum_leader", json!({}))]);
+        assert_eq!(merge(vec![broker, restarted]).partial.len(), 1);
+    }
+
+    #[test]
+    fn a_decision_for_a_recreated_topic_hides_no_event_of_the_old_one() {
+        let twice = [(1, 0), (2, 1), (3, 0), (5, 1)].map(|(time_ms, it)| (time_ms, "election", epoch(it)));
+        let restarted = node("controller 101", &[(4, "election", epoch(1))]);
+        assert_eq!(times(&merge(vec![node("broker 1", &twice), restarted])), [2, 4]);
     }
 }

@@ -221,7 +221,7 @@ impl Broker {
         match produced.map_err(|it| it.code())? {
             Produced::Done(_) => self.respond((caller, call), ErrorCode::None),
             Produced::TooFewCopies(_) => {
-                self.respond((caller, call), ErrorCode::NotEnoughReplicasAfterAppend)
+                self.respond((caller, call), ErrorCode::NotEnoughReplicasAfterAppend);
             }
             Produced::Waiting(_) => drop(self.parked.insert(ticket, Parked::Transactional { caller, call })),
             Produced::Refused(refusal) => return Err(refusal_code(refusal)),

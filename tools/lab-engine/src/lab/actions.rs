@@ -47,12 +47,17 @@ impl Actions {
         let state = self.hub.lock();
         let actions = Vec::from_iter(actions.iter().map(|action| action.resolved(&state.view)));
         actions.iter().try_for_each(|action| action.validate(&state.view))?;
-        Ok(predict(
-            &state.view,
-            &actions,
-            &partition_to_predict(&state, &actions[0]),
-            state.producer.as_ref(),
-        ))
+        let key = partition_to_predict(&state, &actions[0]);
+        let mut predictions = predict(&state.view, &actions, &key, state.producer.as_ref());
+
+        // A prediction assumes that the other nodes stay as they are, which holds until a fault of theirs ends.
+        let others = state.view.nodes.values().filter(|node| !actions.iter().any(|it| it.affects(node.id)));
+        let ends =
+            others.flat_map(|node| node.faults.iter().map(|it| it.ends_at_ms).chain(node.returns_at_ms));
+        if let Some(end) = ends.min() {
+            predictions.retain(|it| self.hub.now() + it.window_ms[1] <= end);
+        }
+        Ok(predictions)
     }
 
     async fn predict_recovery(&self) -> Vec<Prediction> {
