@@ -79,7 +79,9 @@ impl ProducerState {
                 return Ok(reserved);
             }
             if Instant::now() >= deadline {
-                return Err(buffer_full());
+                // An earlier send may have given up just now. Let its task return the bytes that it has gathered.
+                tokio::task::yield_now().await;
+                return self.try_reserve(bytes).ok_or_else(buffer_full);
             }
 
             let (offer_tx, mut offer_rx) = oneshot::channel();

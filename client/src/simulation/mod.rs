@@ -177,6 +177,14 @@ fn run_seeds(scenario: impl AsyncFn(&Sim) + Copy) {
     assert!(failures.is_empty(), "repeat one with MINIKAFKA_TEST_SEED:\n{}", failures.join("\n"));
 }
 
+/// In these runs, a record fits the buffer exactly, just after a larger one has given up waiting for it.
+#[test]
+fn a_send_gets_the_memory_that_the_one_before_it_has_given_up() {
+    for seed in [164, 4976] {
+        assert_eq!(run(seed, acks::write_through_faults).violation, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_run_depends_only_on_its_seed() {
     for seed in 0..5 {
