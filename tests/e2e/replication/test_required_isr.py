@@ -43,7 +43,8 @@ def test_a_write_after_the_minimum_was_lowered_is_refused(retries):
         lower_minimum(c)
 
         printed, _ = producer.communicate("second\n", timeout=60)
-        assert "1 record delivered, 1 not" in printed and "not stored" in printed, printed
+        # The leader refuses the record, unless the producer has already seen the smaller ISR and does so itself.
+        assert "1 record delivered" in printed and producer.returncode != 0, printed
         assert "require.min.insync.replicas=2" in printed, printed
         assert log_end(c, "t") == 2
 
