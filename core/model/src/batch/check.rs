@@ -143,14 +143,16 @@ impl Batch<Received> {
         let checked = match target {
             None => Ok(with_max_timestamp(std::mem::take(bytes), header, max_timestamp, rules)),
             Some(target) if codec != CompressionType::None => {
-                recompress(&header, decompress()?, target, max_timestamp, rules)
+                recompress(&header, decompress()?, /* plain_size */ None, target, max_timestamp, rules)
             }
             // The batch is uncompressed. If it were stored compressed, no reader could decode it, because
             // readers stop decompressing at `MAX_DECOMPRESSED_BYTES`.
             Some(_) if payload.len() > MAX_DECOMPRESSED_BYTES => {
                 Err(BatchRefusal::Undecompressable(DecompressError::TooLarge(MAX_DECOMPRESSED_BYTES)))
             }
-            Some(target) => recompress(&header, payload, target, max_timestamp, rules),
+            Some(target) => {
+                recompress(&header, payload, Some(payload.len() as u64), target, max_timestamp, rules)
+            }
         }?;
         bytes.clear();
 
@@ -299,6 +301,7 @@ impl Write for CappedBuffer {
 fn recompress(
     header: &BatchHeader,
     records: impl BufRead,
+    plain_size: Option<u64>,
     target: Compression,
     max_timestamp: i64,
     rules: &CheckRules,
@@ -312,7 +315,7 @@ fn recompress(
     };
     let CappedBuffer { mut bytes, size, .. } = target
         .codec
-        .compress_stream(target.level, records, out)
+        .compress_stream(target.level, records, plain_size, out)
         .map_err(|e| BatchRefusal::NotCompressed(e.to_string()))?;
     if size > rules.max_message_bytes {
         return Err(BatchRefusal::TooLarge { size, limit: rules.max_message_bytes, recompressed: true });

@@ -110,15 +110,17 @@ impl CompressionType {
     /// # Errors
     /// The codec fails or is not built in.
     pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> io::Result<Vec<u8>> {
-        self.compress_stream(level, plain, Vec::new())
+        self.compress_stream(level, plain, Some(plain.len() as u64), Vec::new())
     }
 
-    /// Compresses all of `plain` into `out`, and returns `out`.
-    #[cfg_attr(not(any(feature = "gzip", feature = "zstd")), allow(unused_variables))]
+    /// Compresses all of `plain` into `out`, and returns `out`. If `size` gives its exact length, zstd fits its
+    /// tables to that. Otherwise it clears several megabytes, even for a small batch.
+    #[cfg_attr(not(feature = "zstd"), allow(unused_variables))]
     pub(super) fn compress_stream<W: Write>(
         self,
         level: Option<i32>,
         plain: impl BufRead,
+        size: Option<u64>,
         out: W,
     ) -> io::Result<W> {
         match self {
@@ -137,8 +139,9 @@ impl CompressionType {
             }
             #[cfg(feature = "zstd")]
             CompressionType::Zstd => {
-                copy(plain, zstd::Encoder::new(out, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL))?)?
-                    .finish()
+                let mut encoder = zstd::Encoder::new(out, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL))?;
+                encoder.set_pledged_src_size(size)?;
+                copy(plain, encoder)?.finish()
             }
             #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
             left_out => Err(io::Error::new(io::ErrorKind::Unsupported, DecompressError::LeftOut(left_out))),
