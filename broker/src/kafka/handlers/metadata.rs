@@ -1,13 +1,12 @@
 //! Metadata: lists brokers, topics and leaders, and creates missing topics if auto-creation is enabled.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use minikafka_metadata::{PartitionState, TRANSACTION_TOPIC, TopicImage};
 use minikafka_model::config::{Key, Resolved, keys};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::topic::is_internal;
-use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
+use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
 use minikafka_wire::metadata::{
     MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic, RequestTopic,
@@ -57,6 +56,8 @@ pub(crate) fn handle(
 ) -> MetadataResponse {
     let client_allows_creation = version < CHOOSES_CREATION || request.allow_auto_topic_creation;
     let create = settings.auto_create_topics && client_allows_creation;
+    let online = &Vec::from_iter(view.alive().map(|(broker, _)| broker.id));
+    let describe = &|topic: &TopicImage| describe_topic(topic, version, view, online);
     let mut missing = Vec::new();
     let mut topics = match &request.topics {
         Some(wanted) if version < BY_ID && wanted.iter().any(is_requested_by_id) => {
@@ -64,13 +65,13 @@ pub(crate) fn handle(
         }
         // If any topic has an id, all names are ignored.
         Some(wanted) if wanted.iter().any(|topic| topic.topic_id != Uuid::ZERO) => {
-            describe_by_id(wanted, version, view)
+            describe_by_id(wanted, describe, view)
         }
         // In version 0, an empty list means all topics.
         Some(wanted) if version > 0 || !wanted.is_empty() => {
-            describe_by_name(wanted, version, view, access, create, &mut missing)
+            describe_by_name(wanted, describe, view, access, create, &mut missing)
         }
-        _ => view.image.topics_by_name().map(|topic| describe_topic(topic, version, view)).collect(),
+        _ => view.image.topics_by_name().map(|topic| describe(topic)).collect(),
     };
     if request.include_topic_authorized_operations {
         let named = topics.iter_mut().filter(|topic| topic.name.is_some());
@@ -156,13 +157,17 @@ fn failed(code: ErrorCode, name: Option<&str>, id: Uuid) -> MetadataTopic {
 }
 
 /// Describes the topics that are requested by id, with the unknown ones first.
-fn describe_by_id(wanted: &[RequestTopic], version: i16, view: &ClusterView<'_>) -> Vec<MetadataTopic> {
+fn describe_by_id(
+    wanted: &[RequestTopic],
+    describe: impl Fn(&TopicImage) -> MetadataTopic,
+    view: &ClusterView<'_>,
+) -> Vec<MetadataTopic> {
     let ids: BTreeSet<Uuid> =
         wanted.iter().map(|topic| topic.topic_id).filter(|id| *id != Uuid::ZERO).collect();
     let (known, unknown): (Vec<_>, Vec<_>) =
         ids.into_iter().map(|id| (id, view.image.topic(TopicId(id)))).partition(|(_, topic)| topic.is_some());
     let unknown = unknown.into_iter().map(|(id, _)| failed(ErrorCode::UnknownTopicId, None, id));
-    let known = known.into_iter().filter_map(|(_, topic)| Some(describe_topic(topic?, version, view)));
+    let known = known.into_iter().filter_map(|(_, topic)| Some(describe(topic?)));
     unknown.chain(known).collect()
 }
 
@@ -170,7 +175,7 @@ fn describe_by_id(wanted: &[RequestTopic], version: i16, view: &ClusterView<'_>)
 /// set, the names of the topics to be created are added to `missing`.
 fn describe_by_name(
     wanted: &[RequestTopic],
-    version: i16,
+    describe: impl Fn(&TopicImage) -> MetadataTopic,
     view: &ClusterView<'_>,
     access: Option<&Access>,
     create: bool,
@@ -180,7 +185,7 @@ fn describe_by_name(
     let (mut topics, mut errors) = (Vec::new(), Vec::new());
     for name in wanted.iter().filter_map(|topic| topic.name.as_deref()).filter(|name| seen.insert(*name)) {
         if let Some(topic) = view.image.topic_by_name(name) {
-            topics.push(describe_topic(topic, version, view));
+            topics.push(describe(topic));
         } else if create && access.is_some_and(|it| !it.can_see_topic(name) || it.create_topic(name).is_err())
         {
             errors.push(failed(ErrorCode::TopicAuthorizationFailed, Some(name), Uuid::ZERO));
@@ -197,7 +202,13 @@ fn describe_by_name(
     topics
 }
 
-fn describe_topic(topic: &Arc<TopicImage>, version: i16, view: &ClusterView<'_>) -> MetadataTopic {
+/// `online` has the brokers of [`ClusterView::alive`], in order.
+fn describe_topic(
+    topic: &TopicImage,
+    version: i16,
+    view: &ClusterView<'_>,
+    online: &[BrokerId],
+) -> MetadataTopic {
     MetadataTopic {
         error_code: ErrorCode::None.code(),
         name: Some(topic.name.to_string()),
@@ -206,7 +217,7 @@ fn describe_topic(topic: &Arc<TopicImage>, version: i16, view: &ClusterView<'_>)
         partitions: topic
             .partitions
             .iter()
-            .map(|(index, state)| partition(*index, state, version, view))
+            .map(|(index, state)| partition(*index, state, version, view, online))
             .collect(),
         ..MetadataTopic::default()
     }
@@ -218,23 +229,29 @@ fn partition(
     state: &PartitionState,
     version: i16,
     view: &ClusterView<'_>,
+    online: &[BrokerId],
 ) -> MetadataPartition {
+    let is_online = |id: &BrokerId| online.binary_search(id).is_ok();
     // A client of version 0 looks up each replica among the brokers of the response, so it is not told about
     // offline replicas. It gets REPLICA_NOT_AVAILABLE instead.
-    let ids = |brokers: &[minikafka_model::BrokerId]| -> Vec<i32> {
-        brokers.iter().filter(|id| version > 0 || !view.offline(**id)).map(|id| id.0).collect()
+    let ids = |brokers: &[BrokerId]| {
+        let mut ids = Vec::from_iter(brokers.iter().map(|id| id.0));
+        if version == 0 {
+            ids.retain(|id| is_online(&BrokerId(*id)));
+        }
+        ids
     };
     let replica_nodes = ids(&state.replicas);
 
-    let unfenced_leader =
-        state.leader.filter(|id| view.image.broker(*id).is_some_and(|broker| !broker.fenced));
-    let code = match unfenced_leader {
+    let leader = state.leader.filter(is_online);
+    let is_unfenced = |id| view.image.broker(id).is_some_and(|broker| !broker.fenced);
+    let code = match leader {
+        Some(_) => ErrorCode::None,
+        None if version >= KNOWS_LISTENER_NOT_FOUND && state.leader.is_some_and(is_unfenced) => {
+            ErrorCode::ListenerNotFound
+        }
         None => ErrorCode::LeaderNotAvailable,
-        Some(id) if view.endpoint(id).is_some() => ErrorCode::None,
-        Some(_) if version >= KNOWS_LISTENER_NOT_FOUND => ErrorCode::ListenerNotFound,
-        Some(_) => ErrorCode::LeaderNotAvailable,
     };
-    let leader = if code == ErrorCode::None { unfenced_leader } else { None };
     let lacks_replicas = leader.is_some() && replica_nodes.len() < state.replicas.len();
     let code = if lacks_replicas { ErrorCode::ReplicaNotAvailable } else { code };
 
@@ -245,6 +262,6 @@ fn partition(
         leader_epoch: state.leader_epoch.0,
         replica_nodes,
         isr_nodes: ids(&state.isr),
-        offline_replicas: state.replicas.iter().filter(|id| view.offline(**id)).map(|id| id.0).collect(),
+        offline_replicas: state.replicas.iter().filter(|id| !is_online(id)).map(|id| id.0).collect(),
     }
 }
