@@ -8,14 +8,13 @@ use minikafka_kafka_tools::metadata_dump::{
     MetadataSegment, RecordLine, SnapshotDump, WHERE_THE_LOG_IS, holds_metadata, metadata_files,
     metadata_logs_in,
 };
-use minikafka_kafka_tools::{RecordText, batch_text, dump_text};
+use minikafka_kafka_tools::{RecordText, batch_json, batch_text, dump_text};
 use minikafka_node::OsDisk;
 use minikafka_storage::PARTITION_METADATA;
 use minikafka_storage::dump::{
     BatchDump, SalvageReader, Salvaged, batch_files, dump_file, is_set_aside, is_torn, offset_in_name,
 };
 use serde::Serialize;
-use serde_json::ser::Formatter;
 
 use super::dump_failure::dump_failure;
 use super::log_export::export;
@@ -135,7 +134,7 @@ fn print_batches(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<W
                     batch.hide_payloads();
                 }
                 if args.json {
-                    write_json(out, &batch)
+                    write_json_text(out, &batch_json(&batch))
                 } else {
                     out.write_all(printable_lines(&batch_text(&batch, RecordText::All)).as_bytes())
                 }
@@ -210,20 +209,11 @@ fn write_title(out: &mut impl Write, file: &Path) -> io::Result<()> {
 }
 
 fn write_json(out: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
-    value.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, PrintableJson))?;
-    out.write_all(b"\n")
+    write_json_text(out, &serde_json::to_string(value)?)
 }
 
-/// A JSON formatter that is safe for terminals. JSON allows some control characters in a string, so it passes
-/// each string through [`printable`], which replaces them with JSON's own escapes.
-struct PrintableJson;
-
-impl Formatter for PrintableJson {
-    fn write_string_fragment<W: Write + ?Sized>(&mut self, out: &mut W, fragment: &str) -> io::Result<()> {
-        out.write_all(printable(fragment).as_bytes())
-    }
-
-    fn write_raw_fragment<W: Write + ?Sized>(&mut self, out: &mut W, fragment: &str) -> io::Result<()> {
-        self.write_string_fragment(out, fragment)
-    }
+/// JSON allows some control characters in a string, which a terminal would obey. [`printable`] replaces them with
+/// JSON's own escapes.
+fn write_json_text(out: &mut impl Write, json: &str) -> io::Result<()> {
+    writeln!(out, "{}", printable(json))
 }

@@ -31,7 +31,7 @@ pub(super) fn export(files: &[PathBuf]) -> Outcome {
     let mut out = BufWriter::new(io::stdout().lock());
     for (partition, files) in group_by_partition(files)? {
         let mut result = Ok(());
-        let counts = dump::export(&OsDisk, &files, warn, |batch, record| {
+        let counts = dump::export(&OsDisk, &files, &mut warn, &mut |batch, record| {
             result = out.write_all(&stored_record_line(partition.as_ref(), batch.leader_epoch, record));
             if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minikafka_client::{Client, NewTopic, TopicView};
 use minikafka_command::records::{LineFormat, Writing};
-use minikafka_command::{ClientKind, Failure, Outcome, connect_as, errln, run};
+use minikafka_command::{ClientKind, Failure, Outcome, connect_as, errln, run_with_worker};
 use minikafka_model::ErrorCode;
 
 use super::{topic, trace};
@@ -24,10 +24,10 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
     let codec = args.formats.codec(may_use_saved_schemas)?;
     let trace_id = args.trace.then(trace::new_id);
 
-    let written = run(async {
+    let written = run_with_worker(async {
         let encoders = args.formats.encoders(&codec, args.topic.name()).await?;
         let writing = Writing {
-            topic: args.topic.name(),
+            topic: args.topic.name().as_str().into(),
             format: match args.input {
                 Input::Text => LineFormat::Text { key_separator: args.key_separator.as_deref() },
                 Input::Json => LineFormat::Json,

@@ -30,8 +30,15 @@ pub fn nearest_name<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) ->
 
 /// Escapes the characters that [`printable`] names, except for those in `kept`.
 fn escape(text: &str, kept: &[char]) -> String {
+    // In UTF-8, each of those characters begins with one of these bytes.
+    let may_need_escape = |byte| matches!(byte, ..0x20 | 0x7f | 0xc2 | 0xe2);
     let mut escaped = String::with_capacity(text.len());
-    for c in text.chars() {
+    let mut rest = text;
+    loop {
+        let (plain, after) = rest.split_at(rest.bytes().position(may_need_escape).unwrap_or(rest.len()));
+        escaped.push_str(plain);
+        let Some(c) = after.chars().next() else { return escaped };
+        rest = &after[c.len_utf8()..];
         match c {
             _ if kept.contains(&c) => escaped.push(c),
             '\n' | '\r' | '\t' => escaped.extend(c.escape_default()),
@@ -42,7 +49,6 @@ fn escape(text: &str, kept: &[char]) -> String {
             _ => escaped.push(c),
         }
     }
-    escaped
 }
 
 /// Quotes a word of a printed command, if a shell would split or expand it.
@@ -53,6 +59,14 @@ pub fn shell_word(word: &str) -> std::borrow::Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exactly_the_control_characters_and_marks_are_escaped() {
+        let marks = ('\u{2028}'..='\u{202e}').chain('\u{2066}'..='\u{2069}');
+        let expected = Vec::from_iter(('\0'..' ').chain('\u{7f}'..='\u{9f}').chain(marks));
+        let is_escaped = |c: &char| printable(&format!("é{c}€")) != format!("é{c}€");
+        assert_eq!(Vec::from_iter(('\0'..='\u{ffff}').filter(is_escaped)), expected);
+    }
 
     #[test]
     fn only_what_a_terminal_would_interpret_is_escaped() {

@@ -38,4 +38,4 @@ pub use minikafka_model::text::{printable, printable_lines};
 pub use observe::{Observation, Progress, parse_query, uses_only_the_protocol};
 pub use output::{Written, print_line, written};
 pub use permission::Permission;
-pub use runtime::run;
+pub use runtime::{run, run_with_worker};

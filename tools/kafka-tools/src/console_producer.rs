@@ -306,17 +306,19 @@ async fn send(
     let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size).ending_at_any_cr();
 
     let (deliveries, mut pending) = mpsc::channel::<Delivery>(MAX_PENDING);
-    let report_task = tokio::spawn(async move {
+    let reporting = async move {
         while let Some(delivery) = pending.recv().await {
             if let Err(error) = delivery.await {
                 report(delivery_exception(&error), Failure::from(error).with_acks(acks)).await;
             }
         }
-    });
+    };
 
     // A record that cannot be delivered ends the tool only with `--sync`.
     let after_failure = || if is_sync { Err(Stop::Exit(1)) } else { Ok(()) };
     let reading = async {
+        // Dropping it ends the reporting.
+        let deliveries = deliveries;
         let mut number = 0;
         while let Some(line) = lines.next_line().await {
             number += 1;
@@ -353,15 +355,16 @@ async fn send(
         }
         Ok(())
     };
-    let result = tokio::select! {
-        result = reading => result,
-        code = interrupts.recv() => Err(Stop::Exit(code)),
+    let sending = async {
+        let result = tokio::select! {
+            result = reading => result,
+            code = interrupts.recv() => Err(Stop::Exit(code)),
+        };
+        producer.flush().await;
+        result
     };
-
-    drop(deliveries);
-    producer.flush().await;
-    let _ = report_task.await;
-    result
+    // In one task, so that no record wakes another thread.
+    tokio::join!(sending, reporting).0
 }
 
 /// Prints a record's failure. The cause is printed now instead of at exit, because the input may never end.

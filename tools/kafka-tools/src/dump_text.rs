@@ -48,6 +48,11 @@ pub fn batch_text(batch: &BatchDump, show: RecordText) -> String {
     text
 }
 
+/// Formats a batch and its records as JSON. It is here because the caller's crate is built without optimisation.
+pub fn batch_json(batch: &BatchDump) -> String {
+    serde_json::to_string(batch).expect("all keys are strings")
+}
+
 /// Formats what precedes a record's key and value.
 pub(crate) fn record_metadata(record: &RecordDump, timestamp_type: &str) -> String {
     let RecordDump { offset, timestamp, key_size, value_size, sequence, header_keys, .. } = record;

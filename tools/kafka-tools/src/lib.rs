@@ -52,7 +52,7 @@ use std::process::ExitCode;
 pub use broker_api_versions::api_name;
 pub use connect::CLIENT_IDS;
 pub use dump_log::dump_segment;
-pub use dump_text::{RecordText, batch_text, dump_text};
+pub use dump_text::{RecordText, batch_json, batch_text, dump_text};
 use tool::err;
 
 /// Runs one tool with its arguments and returns its exit code.

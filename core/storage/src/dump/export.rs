@@ -41,8 +41,8 @@ pub struct ExportCounts {
 pub fn export(
     disk: &dyn Disk,
     files: &[PathBuf],
-    mut skipped: impl FnMut(Skipped),
-    mut each: impl FnMut(&BatchHeader, &Record) -> ControlFlow<()>,
+    skipped: &mut dyn FnMut(Skipped),
+    each: &mut dyn FnMut(&BatchHeader, &Record) -> ControlFlow<()>,
 ) -> Result<ExportCounts, DumpError> {
     let sources: Vec<Source> =
         files.iter().map(|path| Source::open(disk, path, Purpose::Export)).collect::<Result<_, _>>()?;

@@ -91,7 +91,7 @@ fn put(disk: &SimDisk, dir: &str, offset: i64, suffix: &str, words: &str) -> Pat
 
 fn exported(disk: &SimDisk, files: &[PathBuf]) -> (String, ExportCounts) {
     let mut values = String::new();
-    let counts = export(disk, files, drop, |_, record| {
+    let counts = export(disk, files, &mut drop, &mut |_, record| {
         values.push_str(str::from_utf8(record.value.as_ref().unwrap()).unwrap());
         ControlFlow::Continue(())
     });

@@ -89,6 +89,9 @@ pub(super) fn wrap_unknown(any: &Any, warnings: &mut BTreeSet<String>) -> Any {
 
 /// Shows each empty `Any` as `{}`, as Google's libraries do. A plain replacement is safe, because inside a
 /// JSON string the pattern's quotes would be escaped.
-pub(super) fn shorten_empty(text: &str) -> String {
+pub(super) fn shorten_empty(text: String) -> String {
+    if !text.contains("@type") {
+        return text;
+    }
     text.replace(&format!(r#"{{"@type":"{UNKNOWN_URL}","type_url":"","value":""}}"#), "{}")
 }

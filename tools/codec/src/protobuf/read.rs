@@ -30,7 +30,7 @@ pub(crate) fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Dec
     let mut serializer = serde_json::Serializer::new(BoundedText::default());
     message.serialize_with_options(&mut serializer, &options).map_err(Error::invalid)?;
 
-    let mut decoded = Decoded::new("protobuf", any::shorten_empty(&serializer.into_inner().finish()?));
+    let mut decoded = Decoded::new("protobuf", any::shorten_empty(serializer.into_inner().finish()?));
     decoded.message = Some(message.descriptor().full_name().to_owned());
     if !reader.warnings.is_empty() {
         decoded.warn(&excerpt(Vec::from_iter(reader.warnings).join("; ")));

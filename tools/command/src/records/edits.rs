@@ -31,7 +31,7 @@ pub(super) struct Warnings(RefCell<BTreeSet<(&'static str, &'static str)>>);
 
 /// The key or value of one line, and how to write it.
 pub(super) struct Edit<'a> {
-    pub(super) part: &'a Part,
+    pub(super) part: &'a Part<'a>,
     pub(super) origin: Origin<'a>,
     pub(super) codec: &'a Codec,
     pub(super) format: &'a Format,

@@ -1,18 +1,17 @@
-//! A record as one line of JSON, which `consume -o json` prints and `produce --input json` reads.
-//!
-//! Valid UTF-8 is printed as a string. Other bytes go in base64 into a field with the suffix `_base64`.
+//! Reads a line of `produce --input json`, such as one that `json_line.rs` has printed.
 
+use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use minikafka_client::{ConsumerRecord, Header, Record};
-use minikafka_codec::{Decoded, Encoder, Fingerprint, Likeness, any_schema_id};
-use minikafka_model::{LeaderEpoch, PartitionIndex, WallMs, batch};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::value::{RawValue, to_raw_value};
+use minikafka_client::{Header, Record};
+use minikafka_codec::{Encoder, Fingerprint, Likeness, any_schema_id};
+use minikafka_model::{PartitionIndex, WallMs};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use super::checksum::Checksum;
 
@@ -21,9 +20,6 @@ const IGNORED: [&str; 3] = ["topic", "offset", "leader_epoch"];
 /// The fields that `consume` adds to a key or value that it decodes, such as `value_decoded`.
 const DECODING_SUFFIXES: [&str; 9] =
     ["decoded", "branches", "message", "as_long", "format", "schema_id", "warning", "error", "checksum"];
-
-/// The result of decoding a key or value. `Ok(None)` means that there is no decoded text.
-pub(super) type Decoding = Result<Option<Decoded>, minikafka_codec::Error>;
 
 /// Why a line of input cannot become a record.
 #[derive(Debug, thiserror::Error)]
@@ -66,77 +62,29 @@ pub(super) enum InvalidRecord {
 }
 
 /// A JSON object. Its values stay text, so that decoded JSON keeps its large numbers and its field order.
-#[derive(Default, Serialize, serde::Deserialize)]
-struct Object(BTreeMap<String, Box<RawValue>>);
+#[derive(Deserialize)]
+struct Object<'a>(#[serde(borrow)] BTreeMap<Name<'a>, &'a RawValue>);
 
-impl Object {
-    fn put(&mut self, name: impl Into<String>, value: impl Serialize) {
-        self.0.insert(name.into(), to_raw_value(&value).expect("all keys are strings"));
+/// The name of a field. It is copied only if it has escapes.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl Borrow<str> for Name<'_> {
+    fn borrow(&self) -> &str {
+        &self.0
     }
+}
 
-    /// Adds the bytes as a string or null, or as `{name}_base64` if they are not UTF-8.
-    fn put_bytes(&mut self, name: &str, bytes: Option<&[u8]>) {
-        match bytes.map(str::from_utf8).transpose() {
-            Ok(text) => self.put(name, text),
-            Err(_) => self.put(format!("{name}_base64"), bytes.map(|it| STANDARD.encode(it))),
-        }
+impl Name<'_> {
+    /// For `value_decoded` and the part `value`, returns `decoded`.
+    fn suffix(&self, part: &str) -> Option<&str> {
+        self.0.strip_prefix(part)?.strip_prefix('_')
     }
+}
 
-    /// Adds the text as JSON if it is valid JSON, and otherwise as a string.
-    fn put_text(&mut self, name: String, text: &str) {
-        match serde_json::from_str::<&RawValue>(text) {
-            Ok(json) => self.put(name, json),
-            Err(_) => self.put(name, text),
-        }
-    }
-
-    /// Adds the fields about a decoded key or value, such as `{name}_decoded` or `{name}_error`.
-    fn put_decoding(&mut self, name: &str, bytes: Option<&[u8]>, decoding: &Decoding) {
-        match decoding {
-            Ok(None) => {}
-            Ok(Some(decoded)) => {
-                self.put_text(format!("{name}_decoded"), &decoded.text);
-                self.put(
-                    format!("{name}_checksum"),
-                    Checksum::of(bytes.unwrap_or_default(), decoded).to_string(),
-                );
-                self.put(format!("{name}_format"), decoded.format);
-                self.put(format!("{name}_schema_id"), decoded.schema_id);
-                if let Some(text) = &decoded.with_branches {
-                    self.put_text(format!("{name}_branches"), text);
-                }
-                if let Some(message) = &decoded.message {
-                    self.put(format!("{name}_message"), message);
-                }
-                if let Some(long) = decoded.as_long {
-                    self.put(format!("{name}_as_long"), long);
-                }
-                if let Some(warning) = &decoded.warning {
-                    self.put(format!("{name}_warning"), warning);
-                }
-            }
-            Err(error) => self.put(format!("{name}_error"), error.to_string()),
-        }
-    }
-
-    fn put_headers(&mut self, headers: &[Header]) {
-        let headers = headers.iter().map(|header| {
-            let mut entry = Object::default();
-            entry.put_bytes("key", Some(&header.key));
-            entry.put_bytes("value", header.value.as_deref());
-            entry
-        });
-        self.put("headers", headers.collect::<Vec<_>>());
-    }
-
-    fn into_line(self) -> Vec<u8> {
-        let mut line = serde_json::to_vec(&self).expect("all keys are strings");
-        line.push(b'\n');
-        line
-    }
-
+impl<'a> Object<'a> {
     /// Removes and parses a field. `expected` describes its type in the error message.
-    fn take<T: DeserializeOwned>(
+    fn take<T: Deserialize<'a>>(
         &mut self,
         name: &str,
         expected: &'static str,
@@ -152,17 +100,18 @@ impl Object {
         name: &'static str,
         encoder: &Encoder,
     ) -> Result<(Option<Bytes>, Given), InvalidRecord> {
-        let base64_name = format!("{name}_base64");
-        let is_absent = !self.0.contains_key(name) && !self.0.contains_key(&base64_name);
-        let base64 = self.take::<String>(&base64_name, "base64")?;
+        let base64_name = if name == "key" { "key_base64" } else { "value_base64" };
+        let is_absent = !self.0.contains_key(name) && !self.0.contains_key(base64_name);
+        let base64 = self.take::<String>(base64_name, "base64")?;
         let plain = self.0.remove(name).filter(|json| json.get() != "null");
 
         let (encoded, text) = match (plain, base64) {
             (None, None) => return Ok((None, if is_absent { Given::Nothing } else { Given::Null })),
             (Some(_), Some(_)) => return Err(InvalidRecord::Both(name)),
             (None, Some(base64)) => {
-                let bytes =
-                    STANDARD.decode(base64).map_err(|_| InvalidRecord::Type(base64_name, "base64"))?;
+                let bytes = STANDARD
+                    .decode(base64)
+                    .map_err(|_| InvalidRecord::Type(base64_name.to_owned(), "base64"))?;
                 return Ok((Some(bytes.into()), Given::StoredBytes));
             }
             (Some(json), None) if json.get().starts_with('"') => {
@@ -184,7 +133,9 @@ impl Object {
     /// `int`, `"1234"` may be four stored bytes or a new number to encode. The other fields that `consume`
     /// printed on the line tell the two cases apart.
     fn is_stored_form(&self, name: &str, text: &str, encoder: &Encoder) -> bool {
-        let field = |suffix: &str| self.0.get(&format!("{name}_{suffix}")).map(|it| it.get());
+        let field = |suffix: &str| {
+            self.0.iter().find(|(key, _)| key.suffix(name) == Some(suffix)).map(|(_, json)| json.get())
+        };
         // Stored bytes of a framed format start with the schema id that the line's `_schema_id` field gives.
         if encoder.is_framed() {
             return any_schema_id(text.as_bytes())
@@ -205,17 +156,22 @@ impl Object {
     }
 
     /// Takes a key or value, with the fields that `consume` prints about it.
-    fn take_part(&mut self, name: &'static str, encoder: &Encoder) -> Result<Part, InvalidRecord> {
+    fn take_part(&mut self, name: &'static str, encoder: &Encoder) -> Result<Part<'a>, InvalidRecord> {
         let (bytes, given) = self.take_bytes(name, encoder)?;
-        let take_field = |suffix: &'static str| Some((suffix, self.0.remove(&format!("{name}_{suffix}"))?));
-        let fields = DECODING_SUFFIXES.into_iter().filter_map(take_field).collect();
+        let mut fields = BTreeMap::new();
+        self.0.retain(|key, json| {
+            let known =
+                key.suffix(name).and_then(|suffix| DECODING_SUFFIXES.into_iter().find(|it| *it == suffix));
+            fields.extend(known.map(|suffix| (suffix, *json)));
+            known.is_none()
+        });
         Ok(Part { name, bytes, given, fields })
     }
 
     /// Fails if a field remains that is not `ignored`. A misspelt `value` would otherwise write a tombstone.
     fn finish(self, ignored: &[&str]) -> Result<(), InvalidRecord> {
-        let unknown = self.0.into_keys().find(|name| !ignored.contains(&name.as_str()));
-        unknown.map_or(Ok(()), |name| Err(InvalidRecord::UnknownField(name)))
+        let unknown = self.0.into_keys().find(|name| !ignored.contains(&&*name.0));
+        unknown.map_or(Ok(()), |name| Err(InvalidRecord::UnknownField(name.0.into_owned())))
     }
 }
 
@@ -232,16 +188,16 @@ pub(super) enum Given {
 }
 
 /// The key or the value of a line.
-pub(super) struct Part {
+pub(super) struct Part<'a> {
     /// `key` or `value`.
     pub(super) name: &'static str,
     pub(super) bytes: Option<Bytes>,
     pub(super) given: Given,
     /// The fields of its decoding, by their suffixes.
-    fields: BTreeMap<&'static str, Box<RawValue>>,
+    fields: BTreeMap<&'static str, &'a RawValue>,
 }
 
-impl Part {
+impl Part<'_> {
     /// The JSON of a field such as `value_decoded`, by its suffix.
     pub(super) fn field(&self, suffix: &str) -> Option<&str> {
         self.fields.get(suffix).map(|json| json.get())
@@ -249,60 +205,24 @@ impl Part {
 }
 
 /// A parsed line.
-pub(super) struct Line {
+pub(super) struct Line<'a> {
     /// The record, still without its key and value.
     pub(super) record: Record,
-    pub(super) key: Part,
-    pub(super) value: Part,
+    pub(super) key: Part<'a>,
+    pub(super) value: Part<'a>,
 }
 
 pub(super) fn encode(encoder: &Encoder, part: &'static str, text: Bytes) -> Result<Bytes, InvalidRecord> {
     encoder.encode(text).map_err(|error| InvalidRecord::Encoding(part, error))
 }
 
-/// Returns the line for a consumed record, including its newline.
-pub(super) fn print(record: &ConsumerRecord, key: &Decoding, value: &Decoding) -> Vec<u8> {
-    let mut object = Object::default();
-    object.put("topic", &*record.topic);
-    object.put("partition", record.partition.0);
-    object.put("offset", record.offset.0);
-    object.put("timestamp", record.timestamp.0);
-    object.put("leader_epoch", record.leader_epoch.map(|epoch| epoch.0));
-    object.put_bytes("key", record.key.as_deref());
-    object.put_bytes("value", record.value.as_deref());
-    object.put_decoding("key", record.key.as_deref(), key);
-    object.put_decoding("value", record.value.as_deref(), value);
-    object.put_headers(&record.headers);
-    object.into_line()
-}
-
-/// The line for a record in a log file, as `consume` would print it. Its topic and partition may be unknown.
-pub fn stored_record_line(
-    partition: Option<&(String, PartitionIndex)>,
-    leader_epoch: Option<LeaderEpoch>,
-    record: &batch::Record,
-) -> Vec<u8> {
-    let mut object = Object::default();
-    if let Some((topic, partition)) = partition {
-        object.put("topic", topic);
-        object.put("partition", partition.0);
-    }
-    object.put("offset", record.offset.0);
-    object.put("timestamp", record.timestamp);
-    object.put("leader_epoch", leader_epoch.map(|epoch| epoch.0));
-    object.put_bytes("key", record.key.as_deref());
-    object.put_bytes("value", record.value.as_deref());
-    object.put_headers(&record.headers);
-    object.into_line()
-}
-
 /// Parses a line into a record for `topic`, with one encoder for the key and one for the value.
-pub(super) fn parse(
-    topic: &str,
-    line: &[u8],
+pub(super) fn parse<'a>(
+    topic: Arc<str>,
+    line: &'a [u8],
     (key, value): &(Encoder, Encoder),
-) -> Result<Line, InvalidRecord> {
-    let mut object: Object = serde_json::from_str(str::from_utf8(line)?)?;
+) -> Result<Line<'a>, InvalidRecord> {
+    let mut object: Object<'_> = serde_json::from_str(str::from_utf8(line)?)?;
     let key = object.take_part("key", key)?;
     let value = object.take_part("value", value)?;
 
@@ -310,8 +230,9 @@ pub(super) fn parse(
     record.partition = object.take("partition", "an integer")?.map(PartitionIndex);
     // A record without a timestamp is printed with -1.
     record.timestamp = object.take::<i64>("timestamp", "an integer")?.filter(|it| *it != -1).map(WallMs);
-    for mut header in
-        object.take::<Vec<Object>>("headers", "a list of objects with a key and a value")?.unwrap_or_default()
+    for mut header in object
+        .take::<Vec<Object<'_>>>("headers", "a list of objects with a key and a value")?
+        .unwrap_or_default()
     {
         let (key, _) = header.take_bytes("key", &Encoder::default())?;
         let (value, _) = header.take_bytes("value", &Encoder::default())?;

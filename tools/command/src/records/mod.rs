@@ -6,14 +6,18 @@
 mod checksum;
 mod edits;
 mod json;
+mod json_line;
 mod printer;
 mod read;
 mod search;
 mod template;
 mod write;
 
-pub use json::stored_record_line;
+pub use json_line::stored_record_line;
 pub use printer::Printer;
 pub use read::{ReadError, Reading};
 pub use search::batch_may_match;
 pub use write::{LineFormat, Writing};
+
+/// Enough for the printed line of a small record.
+const LINE_CAPACITY: usize = 512;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use minikafka_client::ConsumerRecord;
 use minikafka_codec::{Codec, Format, Origin};
 
-use super::json::{self, Decoding};
+use super::json_line::{self, Decoding};
 use super::template::Template;
 use crate::errln;
 use crate::failure::{Failure, Outcome};
@@ -59,7 +59,7 @@ impl Printer {
         let value = self.decode(origin("value"), &self.value_format, value).await;
         let key = self.decode(origin("key"), &self.key_format, key).await;
         if is_json {
-            return json::print(record, &key, &value);
+            return json_line::print(record, &key, &value);
         }
         self.template.fill(record, self.text(record, "key", &key), self.text(record, "value", &value))
     }

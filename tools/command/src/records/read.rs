@@ -15,6 +15,9 @@ use crate::errln;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::output::{Written, written};
 
+/// The capacity of a pipe on Linux.
+const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
+
 /// What to print, and when to stop.
 pub struct Reading<'a> {
     pub client: &'a Client,
@@ -61,7 +64,7 @@ impl Reading<'_> {
     async fn assigned(&self, consumer: &mut Consumer, ends: &BTreeMap<i32, Offset>) -> Result<(), ReadError> {
         let positions = consumer.positions();
         let mut unreached = ends.clone();
-        let mut out = io::BufWriter::new(io::stdout());
+        let mut out = io::BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, io::stdout());
 
         let mut remaining = self.max_records;
         while remaining > 0 {

@@ -2,6 +2,8 @@
 
 use minikafka_client::ConsumerRecord;
 
+use super::LINE_CAPACITY;
+
 /// A parsed template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Template(Vec<Piece>);
@@ -74,7 +76,7 @@ impl Template {
         let key = record.key.as_deref();
         let value = record.value.as_deref();
 
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(LINE_CAPACITY);
         for piece in &self.0 {
             match piece {
                 Piece::Text(text) => out.extend_from_slice(text),

@@ -1,17 +1,17 @@
 //! Writes each line of standard input as a record.
 
+use std::cell::Cell;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use minikafka_client::{Client, Delivery, EnqueueError, GaveUp, ProduceError, Producer, Record, Stored};
 use minikafka_codec::{Codec, Encoder, Format, Origin};
 use minikafka_model::TraceId;
 use serde_json::json;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 
 use super::edits::{Edit, Warnings};
 use super::json::{InvalidRecord, Line, Part, encode, parse};
@@ -21,8 +21,9 @@ use crate::flags::Output;
 use crate::input::{LineError, Lines};
 use crate::output::{Written, written};
 
-/// Reading pauses while this many deliveries are pending.
-const MAX_PENDING: usize = 4096;
+/// Reading pauses while this many deliveries are pending. They must be enough to fill large batches, or each batch
+/// waits for `linger.ms`.
+const MAX_PENDING: usize = 1 << 16;
 /// The number of failures that are printed individually.
 const MAX_PRINTED_FAILURES: u64 = 10;
 /// The maximum number of characters that JSON needs for one byte, as in `\u0000`.
@@ -39,7 +40,7 @@ pub enum LineFormat<'a> {
 
 /// How lines become records.
 pub struct Writing<'a> {
-    pub topic: &'a str,
+    pub topic: Arc<str>,
     pub format: LineFormat<'a>,
     /// The encoders of the key and of the value.
     pub encoders: (Encoder, Encoder),
@@ -81,14 +82,27 @@ impl Writing<'_> {
     }
 
     async fn write(&self, client: &Client) -> Outcome {
+        let (deliveries, pending) = mpsc::channel::<Delivery>(MAX_PENDING);
+        let expired = Cell::new(0);
+        let (failure, tally) = tokio::join!(
+            self.send_lines(client, deliveries, &expired),
+            await_deliveries(pending, self.offset_output, &expired)
+        );
+        tally.print();
+        failure.or(tally.first_failure).or(tally.output_failure).map_or(Ok(()), Err)
+    }
+
+    /// Sends the lines up to the first that fails, and returns that failure once the others are flushed.
+    async fn send_lines(
+        &self,
+        client: &Client,
+        deliveries: mpsc::Sender<Delivery>,
+        expired: &Cell<u64>,
+    ) -> Option<Failure> {
         let producer = client.producer();
         let limit = client.config().max_request_size;
         let expansion = if self.format == LineFormat::Json { JSON_EXPANSION } else { 1 };
         let mut lines = Lines::spawn(io::stdin(), limit.saturating_mul(expansion));
-
-        let (deliveries, pending) = mpsc::channel::<Delivery>(MAX_PENDING);
-        let expired = Arc::new(Notify::new());
-        let tally_task = tokio::spawn(await_deliveries(pending, self.offset_output, Arc::clone(&expired)));
 
         let warnings = Warnings::default();
         let (_, value_encoder) = &self.encoders;
@@ -97,16 +111,15 @@ impl Writing<'_> {
         let mut failure = None;
         while let Some(line) = lines.next_line().await {
             number += 1;
-            // `notify_waiters` wakes only futures that already exist. Create this one before sending, so that
-            // it catches a delivery that times out while this iteration waits.
-            let timeout = expired.notified();
+            // Only a delivery that times out while this line waits ends the input.
+            let expired_before = expired.get();
             let sent = match line {
                 Ok(line) if skips_blank_lines && line.trim_ascii().is_empty() => continue,
                 Ok(line) => self.send(&producer, line, number, &warnings).await,
                 Err(error) => Err(line_failure(error, limit)),
             };
             match sent {
-                Ok(delivery) => deliveries.send(delivery).await.map_err(Failure::error)?,
+                Ok(delivery) => deliveries.send(delivery).await.expect("the receiver outlives the sender"),
                 Err(error) => {
                     failure = Some(error);
                     break;
@@ -115,7 +128,7 @@ impl Writing<'_> {
 
             // Stop once a delivery has timed out. Otherwise a large input would fill the producer's buffer
             // again and again, and wait for the full delivery timeout each time.
-            if timeout.now_or_never().is_some() {
+            if expired.get() > expired_before {
                 errln!("note: records time out while more are waiting, so the rest of the input is not read");
                 producer.clone().close(Duration::ZERO).await;
                 break;
@@ -124,9 +137,7 @@ impl Writing<'_> {
 
         drop(deliveries);
         producer.flush().await;
-        let tally = tally_task.await.map_err(Failure::error)?;
-        tally.print();
-        failure.or(tally.first_failure).or(tally.output_failure).map_or(Ok(()), Err)
+        failure
     }
 
     /// Converts line `number` to a record, and queues it in the producer.
@@ -175,10 +186,10 @@ impl Writing<'_> {
         line_number: u64,
         warnings: &Warnings,
     ) -> Result<Record, InvalidRecord> {
-        let Line { mut record, key, value } = parse(self.topic, line, &self.encoders)?;
+        let Line { mut record, key, value } = parse(self.topic.clone(), line, &self.encoders)?;
         let headers = &record.headers;
-        let bytes = async |part: &Part, format: &Format, encoder: &Encoder| {
-            let origin = Origin { topic: self.topic, part: part.name, headers };
+        let bytes = async |part: &Part<'_>, format: &Format, encoder: &Encoder| {
+            let origin = Origin { topic: &self.topic, part: part.name, headers };
             Edit { part, origin, codec: self.codec, format, encoder, line_number, warnings }.apply().await
         };
         let key = bytes(&key, &self.formats.0, &self.encoders.0).await?;
@@ -192,7 +203,7 @@ impl Writing<'_> {
     /// Splits a line into key and value at the first separator. A line without one is all value.
     fn text_record(&self, mut line: Bytes, separator: Option<&str>) -> Result<Record, InvalidRecord> {
         let (key_encoder, value_encoder) = &self.encoders;
-        let mut record = Record::to(self.topic);
+        let mut record = Record::to(self.topic.clone());
         if let Some(separator) = separator.filter(|text| !text.is_empty())
             && let Some(key_end) = memchr::memmem::find(&line, separator.as_bytes())
         {
@@ -215,13 +226,13 @@ fn line_failure(error: LineError, max_request_size: usize) -> Failure {
     }
 }
 
-/// Awaits and counts the deliveries in input order. Notifies `expired` whenever a delivery times out.
+/// Awaits and counts the deliveries in input order. `expired` counts those that time out.
 ///
 /// A closed or full standard output ends only the printing, so that the rest of the input is still written.
 async fn await_deliveries(
     mut deliveries: mpsc::Receiver<Delivery>,
     mut show: Option<Output>,
-    expired: Arc<Notify>,
+    expired: &Cell<u64>,
 ) -> Tally {
     let mut tally = Tally::default();
     while let Some(delivery) = deliveries.recv().await {
@@ -239,7 +250,7 @@ async fn await_deliveries(
             }
             Err(error) => {
                 if matches!(error.gave_up(), GaveUp::Deadline { .. }) {
-                    expired.notify_waiters();
+                    expired.update(|count| count + 1);
                 }
                 tally.failed += 1;
                 print_failure(&error, tally.failed);
@@ -281,12 +292,14 @@ fn print_stored(stored: &Stored, output: Output) -> Outcome<Written> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     #[test]
     fn a_line_is_cut_at_the_first_separator() {
         let writing = Writing {
-            topic: "orders",
+            topic: "orders".into(),
             format: LineFormat::Text { key_separator: Some("::") },
             encoders: Default::default(),
             formats: Default::default(),
