@@ -28,6 +28,7 @@ sys.path += [
     str(TESTS / it) for it in ("harness", "e2e", "oracle/probe", "oracle/sequences", "compatibility")
 ]
 from cluster import BINARY, Cluster
+from scale import machine
 
 GROWTH = 10
 PROTO = """syntax = "proto3";
@@ -101,7 +102,7 @@ def rows() -> Iterator[Row]:
         flags = f"--partitions 6 -c compression.type={codec}"
         yield Row(f"a broker compresses with {codec}", KCAT_PRODUCE, topic_flags=flags, counts_nodes=True)
     yield Row(
-        "Metadata of 3,000 partitions, for each `kcat -L`",
+        "Metadata of 3,000 partitions, per `kcat -L`",
         "while read -r _; do kcat -L -b $B -t $T; done <$IN",
         prepare=SETTLE,
         topic_flags="--partitions 3000",
@@ -214,11 +215,20 @@ def main() -> None:
                 cluster = Cluster("--brokers=1", "--controllers=1", config=config, binary=binary.resolve())
                 sides[name] = Side(binary.resolve(), stack.enter_context(cluster), directory / name)
 
+        print("## Commands, compression and metadata\n")
         print("| work | CPU µs a record | of kcat's CPU | of kcat's time | of the baseline's CPU | growth |")
         print("|---|---|---|---|---|---|")
         for row in rows():
             if not args.only or any(text in row.name for text in args.only):
                 print(f"| {' | '.join(measure(row, sides, directory, args))} |", flush=True)
+
+    setup = machine(subprocess.check_output([BINARY, "--version"], text=True))
+    baseline = args.baseline and subprocess.check_output([args.baseline, "--version"], text=True).split()[1]
+    print(f"""
+Medians of {args.repeat} alternating runs with {args.records:,} JSON orders of about 100 bytes, on one broker with six partitions.
+The last three rows count the CPU time of the nodes. Growth is the time as a multiple of that for a tenth of the input.
+The baseline is {baseline or "left out"}. `tests/performance/features.py` measured them on {setup["at"][:10]},
+with {setup["cores"]} cores of {setup["processor"]}.""")
 
 
 if __name__ == "__main__":

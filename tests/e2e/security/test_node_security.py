@@ -56,6 +56,7 @@ NODE_ROUTES = {
     "/v1/state": {"GET": 200},
     "/v1/config": {"GET": 200},
     "/v1/events": {"GET": 200},
+    "/v1/timeline": {"GET": 200},
     "/v1/explain": {"GET": 400},
     "/v1/trace": {"GET": 400},
     "/v1/clients": {"GET": 200},
@@ -387,7 +388,14 @@ def test_secrets_appear_in_no_log_event_listing_or_error(c, tmp_path):
     texts["container"] = minikafka("container", "--print", "--config", config).output
     for node in c.nodes:
         texts[node, 401] = request(node.http, "GET", "/v1/state", wrong).text
-        for path in ["/v1/config", "/v1/state", "/v1/events", "/metrics", "/v1/explain?topic=orders"]:
+        for path in [
+            "/v1/config",
+            "/v1/state",
+            "/v1/events",
+            "/v1/timeline",
+            "/metrics",
+            "/v1/explain?topic=orders",
+        ]:
             texts[node, path] = request(node.http, "GET", path, c.token).text
         texts[node] = node.log()
         assert "minikafka.http.token" in texts[node] and "minikafka.http.token" in texts[node, "/v1/config"]
