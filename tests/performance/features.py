@@ -71,7 +71,7 @@ class Row:
 
 PRODUCE, KCAT_PRODUCE = "$M produce $T <$IN", "kcat -P -b $B -t $T -l $IN"
 CONSUME, KCAT_CONSUME = "$M consume $T --from beginning --exit-eof", "kcat -C -b $B -t $T -e -q"
-SETTLE = "$M wait leader $T && sleep 2"
+SETTLE = "$M wait healthy && sleep 2"
 CODECS = ["gzip", "snappy", "lz4", "zstd"]
 
 
