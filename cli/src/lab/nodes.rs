@@ -56,7 +56,9 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
         several => {
             let mut records: Vec<Value> = server.post("/v1/lab/actions", &several).await?;
             // The last record has the predictions for all.
-            if let Some(last) = records.last_mut().filter(|_| args.wait) {
+            if args.wait
+                && let Some(last) = records.last_mut()
+            {
                 *last = wait_for_predictions(server, last.take()).await?;
             }
             records.into()

@@ -48,11 +48,11 @@ pub(super) async fn check(
 ) -> Outcome<ConditionState> {
     let brokers = &flags.brokers()?;
     let nodes = client.admin().describe_cluster().await?.nodes;
-    let asked = nodes.iter().filter(|(_, node)| node.fenced != Some(true)).map(|(id, node)| async move {
+    let requests = nodes.iter().filter(|(_, node)| node.fenced != Some(true)).map(|(id, node)| async move {
         let response = timeout(BROKER_TIMEOUT, brokers.describe_topic_at(&node.broker.address, topic)).await;
         Some((id.0, response.ok()?.ok()?))
     });
-    let responses = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+    let responses = Vec::from_iter(join_all(requests).await.into_iter().flatten());
 
     let mut views = Vec::new();
     for (broker, described) in &responses {
