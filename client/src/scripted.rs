@@ -404,7 +404,7 @@ impl Model {
             error_code: if self.has_leader { 0 } else { ErrorCode::LeaderNotAvailable.code() },
             leader_id: if self.has_leader { self.leader } else { -1 },
             leader_epoch: self.leader_epoch,
-            replica_nodes: vec![1, 2, 3],
+            replica_nodes: vec![1, 2, 3].into(),
             isr_nodes: (1..=self.in_sync).collect(),
             ..Default::default()
         });

@@ -23,7 +23,7 @@ const MAX_LISTED: usize = 10;
 const NO_LEADER: i32 = -1;
 
 pub(super) fn has_isr(state: &MetadataPartition, members: &[i32], size: Option<usize>) -> bool {
-    let wanted = if members.is_empty() { &state.replica_nodes } else { members };
+    let wanted = if members.is_empty() { &state.replica_nodes[..] } else { members };
     match size {
         Some(size) => state.isr_nodes.len() == size,
         None => BTreeSet::from_iter(wanted) == BTreeSet::from_iter(&state.isr_nodes),

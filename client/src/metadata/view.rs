@@ -213,8 +213,8 @@ pub(crate) mod tests {
             partition_index: i32::try_from(index).expect("few"),
             leader_id: *leader,
             leader_epoch: *epoch,
-            replica_nodes: vec![1, 2, 3],
-            isr_nodes: vec![1, 2, 3],
+            replica_nodes: vec![1, 2, 3].into(),
+            isr_nodes: vec![1, 2, 3].into(),
             ..MetadataPartition::default()
         });
         let broker =

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use minikafka_model::Uuid;
+use smallvec::SmallVec;
 
 use crate::table::Type;
 use crate::{Problem, Reader, Records, WireError, Writer};
@@ -218,6 +219,33 @@ impl Codec for Records {
     }
 }
 
+fn write_array(elements: &[impl Codec], to: &mut Writer) {
+    to.count(Some(elements.len()));
+    for element in elements {
+        element.write(to, false);
+    }
+}
+
+/// An array of node ids. Up to four need no allocation.
+pub type NodeIds = SmallVec<[i32; 4]>;
+
+impl Codec for NodeIds {
+    const TYPE: Type = Vec::<i32>::TYPE;
+
+    fn least_size(version: i16, flexible: bool) -> usize {
+        Vec::<i32>::least_size(version, flexible)
+    }
+
+    #[inline]
+    fn write(&self, to: &mut Writer, _nullable: bool) {
+        write_array(self, to);
+    }
+
+    fn read(from: &mut Reader<'_>, nullable: bool) -> Result<Self, WireError> {
+        Vec::read(from, nullable).map(NodeIds::from_vec)
+    }
+}
+
 impl<T: Codec> Codec for Vec<T> {
     const TYPE: Type = Type::Array(&T::TYPE);
 
@@ -226,10 +254,7 @@ impl<T: Codec> Codec for Vec<T> {
     }
 
     fn write(&self, to: &mut Writer, _nullable: bool) {
-        to.count(Some(self.len()));
-        for element in self {
-            element.write(to, false);
-        }
+        write_array(self, to);
     }
 
     fn read(from: &mut Reader<'_>, nullable: bool) -> Result<Self, WireError> {

@@ -32,7 +32,7 @@ mod versions;
 mod writer;
 
 pub use api::{APIS, Api, ApiKey, Direction, Request, Response};
-pub use codec::Float64;
+pub use codec::{Float64, NodeIds};
 pub use error::{Problem, WireError};
 pub use frame::Frame;
 pub use message::{

@@ -1,7 +1,7 @@
 //! Encodes a frame. Ordinary fields go into one buffer, and large record sets stay separate slices, so that
 //! they are not copied.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use minikafka_model::Uuid;
 
 use crate::{Frame, Problem, WireError};
@@ -26,7 +26,7 @@ const MAX_LENGTH: usize = i32::MAX as usize - 1;
 #[derive(Debug)]
 pub struct Writer {
     /// All bytes of the frame, except for `slices`.
-    buffer: BytesMut,
+    buffer: Vec<u8>,
     /// The large byte strings that were not copied, each with the position in `buffer` at which it belongs.
     slices: Vec<(usize, Bytes)>,
     /// The total size of `slices`.
@@ -48,9 +48,9 @@ pub struct Writer {
 impl Writer {
     /// Creates a writer for a message version. A `flexible` version has compact lengths and tagged fields.
     pub fn new(version: i16, flexible: bool) -> Writer {
-        let mut buffer = BytesMut::with_capacity(INITIAL_CAPACITY);
+        let mut buffer = Vec::with_capacity(INITIAL_CAPACITY);
         // `finish` fills in the length prefix.
-        buffer.put_i32(0);
+        buffer.extend_from_slice(&[0; LENGTH_PREFIX_BYTES]);
         Writer {
             buffer,
             slices: Vec::new(),
@@ -87,7 +87,7 @@ impl Writer {
         // Remove the placeholder for the length prefix.
         to.buffer.clear();
         write(&mut to);
-        to.failure.map_or_else(|| Ok(to.buffer.freeze()), Err)
+        to.failure.map_or_else(|| Ok(to.buffer.into()), Err)
     }
 
     /// The version that is written.
@@ -105,6 +105,7 @@ impl Writer {
     }
 
     /// Records that a value exceeds its length field, unless there is an earlier failure.
+    #[cold]
     fn record_too_long(&mut self, what: &'static str, len: usize, most: usize) {
         let at = self.position();
         self.failure.get_or_insert_with(|| WireError::new(at, Problem::TooLong { what, len, most }));
@@ -112,45 +113,47 @@ impl Writer {
 
     /// One signed byte.
     pub fn int8(&mut self, value: i8) {
-        self.buffer.put_i8(value);
+        self.buffer.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Two bytes, signed.
     pub fn int16(&mut self, value: i16) {
-        self.buffer.put_i16(value);
+        self.buffer.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Two bytes, unsigned.
     pub fn uint16(&mut self, value: u16) {
-        self.buffer.put_u16(value);
+        self.buffer.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Four bytes, signed.
     pub fn int32(&mut self, value: i32) {
-        self.buffer.put_i32(value);
+        self.buffer.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Eight bytes, signed.
     pub fn int64(&mut self, value: i64) {
-        self.buffer.put_i64(value);
+        self.buffer.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Sixteen bytes.
     pub fn uuid(&mut self, value: Uuid) {
-        self.buffer.put_slice(&value.to_bytes());
+        self.buffer.extend_from_slice(&value.to_bytes());
     }
 
     /// Writes an unsigned varint, with seven bits per byte.
+    #[inline]
     pub fn uvarint(&mut self, mut value: u32) {
         while value > 0x7f {
-            self.buffer.put_u8(value as u8 & 0x7f | 0x80);
+            self.buffer.push(value as u8 & 0x7f | 0x80);
             value >>= 7;
         }
-        self.buffer.put_u8(value as u8);
+        self.buffer.push(value as u8);
     }
 
     /// Writes a length or null: the length plus one as a varint in flexible versions, and four bytes in the
     /// others. `what` is the unit, for the error if the length is too large.
+    #[inline]
     fn length(&mut self, length: Option<usize>, what: &'static str) {
         // A length that is too large is written as null. That does no harm, because the encoding then fails.
         let fits = length.filter(|&length| length <= MAX_LENGTH);
@@ -170,7 +173,7 @@ impl Writer {
             return self.short_string(text);
         }
         self.length(text.map(str::len), "bytes of text");
-        self.buffer.put_slice(text.unwrap_or_default().as_bytes());
+        self.buffer.extend_from_slice(text.unwrap_or_default().as_bytes());
     }
 
     /// Writes a nullable string with a two-byte length. The client id of a request header has this form even
@@ -183,7 +186,7 @@ impl Writer {
             }
             Some(len) => self.int16(len as i16),
         }
-        self.buffer.put_slice(text.unwrap_or_default().as_bytes());
+        self.buffer.extend_from_slice(text.unwrap_or_default().as_bytes());
     }
 
     /// Writes the byte before a nullable structure. Null is 0 in a tagged field, and -1 elsewhere.
@@ -210,7 +213,7 @@ impl Writer {
     /// be inserted before it.
     pub fn raw(&mut self, bytes: &Bytes) {
         if self.in_tag || bytes.len() <= self.copy_limit {
-            self.buffer.put_slice(bytes);
+            self.buffer.extend_from_slice(bytes);
         } else {
             self.slices_len += bytes.len();
             self.slices.push((self.buffer.len(), bytes.clone()));
@@ -244,7 +247,7 @@ impl Writer {
             return Err(failure);
         }
         self.buffer[..LENGTH_PREFIX_BYTES].copy_from_slice(&(len as i32).to_be_bytes());
-        let buffer = self.buffer.freeze();
+        let buffer = Bytes::from(self.buffer);
         if self.slices.is_empty() {
             return Ok(Frame::new(vec![buffer]).with_notes(self.error_code, self.throttle_time));
         }

@@ -8,6 +8,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::topic::is_internal;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
+use minikafka_wire::NodeIds;
 use minikafka_wire::metadata::{
     MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic, RequestTopic,
 };
@@ -234,13 +235,7 @@ fn partition(
     let is_online = |id: &BrokerId| online.binary_search(id).is_ok();
     // A client of version 0 looks up each replica among the brokers of the response, so it is not told about
     // offline replicas. It gets REPLICA_NOT_AVAILABLE instead.
-    let ids = |brokers: &[BrokerId]| {
-        let mut ids = Vec::from_iter(brokers.iter().map(|id| id.0));
-        if version == 0 {
-            ids.retain(|id| is_online(&BrokerId(*id)));
-        }
-        ids
-    };
+    let ids = |brokers: &[BrokerId]| node_ids(brokers, |id| version > 0 || is_online(id));
     let replica_nodes = ids(&state.replicas);
 
     let leader = state.leader.filter(is_online);
@@ -262,6 +257,16 @@ fn partition(
         leader_epoch: state.leader_epoch.0,
         replica_nodes,
         isr_nodes: ids(&state.isr),
-        offline_replicas: state.replicas.iter().filter(|id| !is_online(id)).map(|id| id.0).collect(),
+        offline_replicas: node_ids(&state.replicas, |id| !is_online(id)),
     }
+}
+
+fn node_ids(brokers: &[BrokerId], is_listed: impl Fn(&BrokerId) -> bool) -> NodeIds {
+    let mut ids = NodeIds::new();
+    for broker in brokers {
+        if is_listed(broker) {
+            ids.push(broker.0);
+        }
+    }
+    ids
 }

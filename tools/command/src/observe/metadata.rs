@@ -265,6 +265,6 @@ impl Collector {
     }
 }
 
-fn broker_ids(ids: Vec<i32>) -> Vec<BrokerId> {
+fn broker_ids(ids: impl IntoIterator<Item = i32>) -> Vec<BrokerId> {
     ids.into_iter().map(BrokerId).collect()
 }

@@ -2,6 +2,8 @@
 
 use minikafka_model::Uuid;
 
+use crate::NodeIds;
+
 wire_structs! {
     /// Requests the metadata of the cluster, and of some or all topics.
     pub struct MetadataRequest {
@@ -72,10 +74,10 @@ wire_structs! {
         /// Epoch of the leader; -1 if unknown.
         leader_epoch: i32 = LeaderEpoch(7+) default(-1),
         /// Replicas in order of preference.
-        replica_nodes: Vec<i32> = ReplicaNodes(0+),
+        replica_nodes: NodeIds = ReplicaNodes(0+),
         /// In-sync replicas.
-        isr_nodes: Vec<i32> = IsrNodes(0+),
+        isr_nodes: NodeIds = IsrNodes(0+),
         /// Replicas that cannot serve.
-        offline_replicas: Vec<i32> = OfflineReplicas(5+),
+        offline_replicas: NodeIds = OfflineReplicas(5+),
     }
 }
