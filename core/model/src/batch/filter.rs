@@ -9,7 +9,7 @@ use super::build::varint_len;
 use super::compression::CODEC_BITS;
 use super::header::{DELETE_HORIZON_BIT, NO_TIMESTAMP, write_header};
 use super::records::{Cursor, RecordError, put_varint};
-use super::{BatchHeader, CompressionType, HEADER_BYTES, MAX_DECOMPRESSED_BYTES, Record, Records};
+use super::{BatchHeader, CompressionType, HEADER_BYTES, MAX_DECOMPRESSED_BYTES, RecordRef, Records};
 use crate::WallMs;
 
 /// What [`filter_batch`] does with a record.
@@ -44,22 +44,21 @@ pub enum FilterError {
     Compress(#[from] std::io::Error),
 }
 
-/// Rebuilds a batch from the records that `decide` keeps. `decide` sees each record once, in order, and
-/// without its headers.
+/// Rebuilds a batch from the records that `decide` keeps. `decide` sees each record once, in order.
 ///
 /// # Errors
 /// The records cannot be decoded or compressed.
 pub fn filter_batch(
-    records: Records,
-    mut decide: impl FnMut(&Record) -> Verdict,
+    records: &Records,
+    mut decide: impl FnMut(&RecordRef<'_>) -> Verdict,
 ) -> Result<Filtered, FilterError> {
     let original = records.header;
-    let plain = records.plain().clone();
+    let plain = records.plain();
 
     let mut header = BatchHeader { count: 0, ..original };
     let mut keep_flags = Vec::new();
     let mut max_timestamp = NO_TIMESTAMP;
-    for record in records.without_headers() {
+    for record in records.borrowed() {
         let record = record?;
         let verdict = decide(&record);
         if let Verdict::KeepUntil(horizon) = verdict {
@@ -85,7 +84,7 @@ pub fn filter_batch(
     // The header stores a delete horizon in the field of the base timestamp. Record timestamps are deltas
     // from that field, so every delta must change by the opposite amount for the record to keep its time.
     let timestamp_shift = original.base_timestamp.wrapping_sub(header.base_timestamp);
-    let mut bytes = copy_records(&plain, &keep_flags, timestamp_shift);
+    let mut bytes = copy_records(plain, &keep_flags, timestamp_shift);
     // The shifted deltas can take more bytes as varints. If the records then exceed the size that readers are
     // willing to decompress, build the batch again without the new delete horizon.
     if bytes.len() - HEADER_BYTES > MAX_DECOMPRESSED_BYTES {
@@ -95,7 +94,7 @@ pub fn filter_batch(
         }
         // Free the oversized copy before making another.
         drop(bytes);
-        bytes = copy_records(&plain, &keep_flags, 0);
+        bytes = copy_records(plain, &keep_flags, 0);
     }
 
     header.max_timestamp = max_timestamp;

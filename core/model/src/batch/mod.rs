@@ -27,7 +27,7 @@ pub use compression::{CompressionType, DecompressError, UnknownCompression};
 pub use filter::{FilterError, Filtered, Verdict, empty_batch, filter_batch};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, PREFIX_BYTES, TimestampType, crc_of};
 pub use marker::Marker;
-pub use records::{Header, Record, RecordError as RecordFormatError, Records, split_batches};
+pub use records::{Header, Record, RecordError as RecordFormatError, RecordRef, Records, split_batches};
 pub use refusal::{BatchRefusal, FaultyRecords, RecordFault};
 pub use scan::find_trace;
 pub use stage::{Assigned, Batch, Checked, Received, Replicated, Stored};

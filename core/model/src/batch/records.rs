@@ -80,6 +80,16 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
+/// A record without its headers, which borrows from its [`Records`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RecordRef<'a> {
+    pub offset: Offset,
+    /// Its timestamp in milliseconds.
+    pub timestamp: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+}
+
 /// An iterator over the decompressed records of a batch.
 #[derive(Debug, Clone)]
 pub struct Records {
@@ -88,7 +98,13 @@ pub struct Records {
     plain: Bytes,
     /// How many headers of each record are kept.
     max_headers: usize,
-    /// Where the next record starts in `plain`.
+    progress: Progress,
+}
+
+/// How far the records of a batch have been read.
+#[derive(Debug, Clone, Copy, Default)]
+struct Progress {
+    /// Where the next record starts in the decompressed bytes.
     position: usize,
     records_read: i32,
     /// Whether a record was malformed, which ends the iteration.
@@ -109,7 +125,7 @@ impl Records {
             CompressionType::None => packed,
             _ => codec.decompress(&packed, MAX_DECOMPRESSED_BYTES)?.into(),
         };
-        Ok(Records { header, plain, max_headers: usize::MAX, position: 0, records_read: 0, failed: false })
+        Ok(Records { header, plain, max_headers: usize::MAX, progress: Progress::default() })
     }
 
     /// Leaves [`Record::headers`] empty, to save memory: a decoded header takes up to 32 times its encoded
@@ -130,28 +146,58 @@ impl Records {
         &self.plain
     }
 
-    fn next_record(&mut self) -> Result<Option<Record>, RecordError> {
-        let announced = self.header.count.max(0);
+    /// Iterates over the remaining records without counting references to their bytes, which is faster.
+    pub fn borrowed(&self) -> impl Iterator<Item = Result<RecordRef<'_>, RecordError>> {
+        let mut progress = self.progress;
+        std::iter::from_fn(move || progress.next(&self.header, &self.plain, |_, _, _| {}))
+    }
+}
+
+impl Progress {
+    /// Reads the next record. `visit_header` gets the number of its headers, and the key and value of each.
+    #[inline]
+    fn next<'a>(
+        &mut self,
+        header: &BatchHeader,
+        plain: &'a [u8],
+        visit_header: impl FnMut(usize, &'a [u8], Option<&'a [u8]>),
+    ) -> Option<Result<RecordRef<'a>, RecordError>> {
+        if self.failed {
+            return None;
+        }
+        let next = self.read_record(header, plain, visit_header).transpose();
+        self.failed = matches!(next, Some(Err(_)));
+        next
+    }
+
+    #[inline]
+    fn read_record<'a>(
+        &mut self,
+        header: &BatchHeader,
+        plain: &'a [u8],
+        visit_header: impl FnMut(usize, &'a [u8], Option<&'a [u8]>),
+    ) -> Result<Option<RecordRef<'a>>, RecordError> {
+        let announced = header.count.max(0);
         if self.records_read == announced {
-            let left = self.plain.len() - self.position;
+            let left = plain.len() - self.position;
             return if left == 0 { Ok(None) } else { Err(RecordError::More { announced, left }) };
         }
 
         let index = self.records_read;
         let too_few = || RecordError::Fewer { announced, found: index };
-        if self.position == self.plain.len() {
+        if self.position == plain.len() {
             return Err(too_few());
         }
 
         let malformed = |what| RecordError::Malformed { index, what };
-        let mut prefix = Cursor { bytes: &self.plain, position: self.position };
+        let mut prefix = Cursor { bytes: plain, position: self.position };
         let length = prefix.varint().ok_or(malformed("its length is not a valid varint"))?;
         let length = usize::try_from(length).map_err(|_| malformed("its length is negative"))?;
         let end =
-            prefix.position.checked_add(length).filter(|end| *end <= self.plain.len()).ok_or_else(too_few)?;
+            prefix.position.checked_add(length).filter(|end| *end <= plain.len()).ok_or_else(too_few)?;
 
-        let mut cursor = Cursor { bytes: &self.plain[..end], position: prefix.position };
-        let record = self.read_body(&mut cursor).map_err(malformed)?;
+        let mut cursor = Cursor { bytes: &plain[..end], position: prefix.position };
+        let record = read_body(header, &mut cursor, visit_header).map_err(malformed)?;
         if cursor.position != end {
             return Err(malformed("bytes are left over at its end"));
         }
@@ -159,71 +205,80 @@ impl Records {
         self.records_read += 1;
         Ok(Some(record))
     }
+}
 
-    /// Decodes the fields that follow a record's length. The error says what is malformed.
-    fn read_body(&self, cursor: &mut Cursor<'_>) -> Result<Record, &'static str> {
-        cursor.byte().ok_or("it has no attributes")?;
-        let timestamp_delta = cursor.varint().ok_or("its timestamp is not a valid varint")?;
-        let offset_delta = cursor.varint().ok_or("its offset is not a valid varint")?;
-        let offset_delta = i32::try_from(offset_delta).map_err(|_| "its offset is out of range")?;
-        let key = self.read_nullable(cursor, "its key is cut short")?;
-        let value = self.read_nullable(cursor, "its value is cut short")?;
+/// Decodes the fields that follow a record's length. The error says what is malformed.
+#[inline]
+fn read_body<'a>(
+    header: &BatchHeader,
+    cursor: &mut Cursor<'a>,
+    mut visit_header: impl FnMut(usize, &'a [u8], Option<&'a [u8]>),
+) -> Result<RecordRef<'a>, &'static str> {
+    cursor.byte().ok_or("it has no attributes")?;
+    let timestamp_delta = cursor.varint().ok_or("its timestamp is not a valid varint")?;
+    let offset_delta = cursor.varint().ok_or("its offset is not a valid varint")?;
+    let offset_delta = i32::try_from(offset_delta).map_err(|_| "its offset is out of range")?;
+    let key = read_nullable(cursor, "its key is cut short")?;
+    let value = read_nullable(cursor, "its value is cut short")?;
 
-        let count = cursor.varint().ok_or("its header count is not a valid varint")?;
-        // A header takes at least two bytes, for the lengths of its key and value. Rejecting a count that
-        // cannot fit in the remaining bytes bounds the allocation below.
-        let max_count = ((cursor.bytes.len() - cursor.position) / 2) as i64;
-        if !(0..=max_count).contains(&count) {
-            return Err("its header count is out of range");
-        }
-        let mut headers = Vec::with_capacity(self.max_headers.min(count as usize));
-        for _ in 0..count {
-            let key =
-                self.read_nullable(cursor, "a header's key is cut short")?.ok_or("a header has no key")?;
-            let value = self.read_nullable(cursor, "a header's value is cut short")?;
-            if headers.len() < self.max_headers {
-                headers.push(Header { key, value });
-            }
-        }
-
-        let timestamp = match self.header.timestamp_type() {
-            TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(timestamp_delta),
-            TimestampType::LogAppendTime => self.header.max_timestamp,
-        };
-        let offset = Offset(self.header.base_offset.0.wrapping_add(i64::from(offset_delta)));
-        Ok(Record { offset, timestamp, key, value, headers })
+    let count = cursor.varint().ok_or("its header count is not a valid varint")?;
+    // A header takes at least two bytes, for the lengths of its key and value. Rejecting a count that
+    // cannot fit in the remaining bytes bounds the visitor's allocation.
+    let max_count = ((cursor.bytes.len() - cursor.position) / 2) as i64;
+    if !(0..=max_count).contains(&count) {
+        return Err("its header count is out of range");
+    }
+    for _ in 0..count {
+        let key = read_nullable(cursor, "a header's key is cut short")?.ok_or("a header has no key")?;
+        let value = read_nullable(cursor, "a header's value is cut short")?;
+        visit_header(count as usize, key, value);
     }
 
-    /// Reads a key or a value, which is null if its length is negative. If the field is incomplete, the error
-    /// is the message `truncated`.
-    fn read_nullable(
-        &self,
-        cursor: &mut Cursor<'_>,
-        truncated: &'static str,
-    ) -> Result<Option<Bytes>, &'static str> {
-        let length = cursor.varint().ok_or(truncated)?;
-        if length < 0 {
-            return Ok(None);
-        }
-        let length = usize::try_from(length).map_err(|_| truncated)?;
-        let end =
-            cursor.position.checked_add(length).filter(|end| *end <= cursor.bytes.len()).ok_or(truncated)?;
-        let bytes = self.plain.slice(cursor.position..end);
-        cursor.position = end;
-        Ok(Some(bytes))
+    let timestamp = match header.timestamp_type() {
+        TimestampType::CreateTime => header.base_timestamp.wrapping_add(timestamp_delta),
+        TimestampType::LogAppendTime => header.max_timestamp,
+    };
+    let offset = Offset(header.base_offset.0.wrapping_add(i64::from(offset_delta)));
+    Ok(RecordRef { offset, timestamp, key, value })
+}
+
+/// Reads a key or a value, which is null if its length is negative. If the field is incomplete, the error
+/// is the message `truncated`.
+#[inline]
+fn read_nullable<'a>(
+    cursor: &mut Cursor<'a>,
+    truncated: &'static str,
+) -> Result<Option<&'a [u8]>, &'static str> {
+    let length = cursor.varint().ok_or(truncated)?;
+    if length < 0 {
+        return Ok(None);
     }
+    let length = usize::try_from(length).map_err(|_| truncated)?;
+    let bytes = cursor.bytes[cursor.position..].get(..length).ok_or(truncated)?;
+    cursor.position += length;
+    Ok(Some(bytes))
 }
 
 impl Iterator for Records {
     type Item = Result<Record, RecordError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return None;
-        }
-        let next = self.next_record().transpose();
-        self.failed = matches!(next, Some(Err(_)));
-        next
+        let share = |bytes: &[u8]| self.plain.slice_ref(bytes);
+        let mut headers = Vec::new();
+        let record = self.progress.next(&self.header, &self.plain, |count, key, value| {
+            let missing = self.max_headers.min(count) - headers.len();
+            if missing > 0 {
+                headers.reserve_exact(missing);
+                headers.push(Header { key: share(key), value: value.map(share) });
+            }
+        })?;
+        Some(record.map(|RecordRef { offset, timestamp, key, value }| Record {
+            offset,
+            timestamp,
+            key: key.map(share),
+            value: value.map(share),
+            headers,
+        }))
     }
 }
 
@@ -234,12 +289,14 @@ pub(super) struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
+    #[inline]
     pub(super) fn byte(&mut self) -> Option<u8> {
         let byte = *self.bytes.get(self.position)?;
         self.position += 1;
         Some(byte)
     }
 
+    #[inline(always)]
     pub(super) fn varint(&mut self) -> Option<i64> {
         read_varint(|| self.byte())
     }

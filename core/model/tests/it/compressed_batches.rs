@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use minikafka_model::WallMs;
 use minikafka_model::batch::{
-    Batch, BatchBuilder, CheckRules, Compression, CompressionType, Filtered, HEADER_BYTES, Received, Record,
-    Records, Verdict, filter_batch,
+    Batch, BatchBuilder, CheckRules, Compression, CompressionType, Filtered, HEADER_BYTES, Received,
+    RecordRef, Records, Verdict, filter_batch,
 };
 
 const NOW: WallMs = WallMs(1_700_000_000_000);
@@ -64,8 +64,8 @@ fn records(batch: &Bytes) -> Records {
 
 /// Returns the batch that the cleaner writes when it removes the first record.
 fn without_first_record(batch: &Bytes) -> Bytes {
-    let decide = |record: &Record| if record.offset.0 == 0 { Verdict::Remove } else { Verdict::Keep };
-    match filter_batch(records(batch), decide).expect("readable") {
+    let decide = |record: &RecordRef<'_>| if record.offset.0 == 0 { Verdict::Remove } else { Verdict::Keep };
+    match filter_batch(&records(batch), decide).expect("readable") {
         Filtered::Rewritten(_, bytes) => bytes,
         other => panic!("{other:?}"),
     }

@@ -5,8 +5,10 @@
 //! A standard map would exceed the limit while growing and leave its small allocations with the allocator.
 
 use std::fmt;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::Hasher;
 
+use foldhash::SharedSeed;
+use foldhash::fast::FoldHasher;
 use minikafka_model::Offset;
 
 // The positions of the fields within an entry. It consists of a link to the next entry of its bucket (u32),
@@ -26,9 +28,10 @@ pub(super) struct KeyMap {
     entries_end: usize,
     /// The number of keys.
     entries: usize,
-    /// The number of buckets. Each is a link to the first entry of its chain.
+    /// The number of buckets, which is a power of two. Each is a link to the first entry of its chain.
     buckets: usize,
-    seed: u128,
+    /// Both of the hash function's seeds are secret. With a known `SharedSeed`, some keys collide whatever the other.
+    seeds: (u64, SharedSeed),
 }
 
 impl fmt::Debug for KeyMap {
@@ -46,7 +49,7 @@ impl KeyMap {
             entries_end: 0,
             entries: 0,
             buckets: 1,
-            seed,
+            seeds: (seed as u64, SharedSeed::from_u64((seed >> 64) as u64)),
         }
     }
 
@@ -129,10 +132,9 @@ impl KeyMap {
 
     /// The position of the key's bucket. Bucket 0 is the last in the buffer.
     fn bucket(&self, key: &[u8]) -> usize {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u128(self.seed);
+        let mut hasher = FoldHasher::with_seed(self.seeds.0, &self.seeds.1);
         hasher.write(key);
-        let index = hasher.finish() as usize % self.buckets;
+        let index = hasher.finish() as usize & (self.buckets - 1);
         self.buffer.len() - (index + 1) * LINK_BYTES
     }
 

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use minikafka_model::batch::{BatchHeader, FilterError, Filtered, Record, Records, Verdict, filter_batch};
+use minikafka_model::batch::{BatchHeader, FilterError, Filtered, RecordRef, Records, Verdict, filter_batch};
 use minikafka_model::{Offset, ProducerEpoch, ProducerId, WallMs};
 
 use super::backlog::Backlog;
@@ -129,14 +129,14 @@ impl Rules {
         let may_supersede =
             !header.is_control() && !self.undecided.contains(header) && !self.transactions.is_aborted(header);
         if may_supersede {
-            for record in self.decode(bytes)? {
-                let Record { offset, key, .. } = record?;
+            for record in self.decode(bytes)?.borrowed() {
+                let RecordRef { offset, key, .. } = record?;
                 let Some(key) = key else { continue };
                 if offset < self.first_dirty {
                     continue;
                 }
 
-                let fits = self.keys.insert(&key, offset);
+                let fits = self.keys.insert(key, offset);
                 if !fits {
                     self.mapped_end = offset;
                     return Ok(false);
@@ -169,7 +169,7 @@ impl Rules {
         }
 
         let mut has_tombstone = false;
-        let filtered = filter_batch(self.decode(bytes)?, |record| {
+        let filtered = filter_batch(&self.decode(bytes)?, |record| {
             let verdict = match self.verdict(header, record) {
                 Verdict::Remove if self.is_last_committed(header, record) => Verdict::Keep,
                 verdict => verdict,
@@ -194,7 +194,7 @@ impl Rules {
     ///
     /// A transaction marker is exempt: if it has expired, a consumer's read substitutes another
     /// (`consumer_read.rs`).
-    fn is_last_committed(&self, header: &BatchHeader, record: &Record) -> bool {
+    fn is_last_committed(&self, header: &BatchHeader, record: &RecordRef<'_>) -> bool {
         !header.is_control() && record.offset.0 + 1 == self.high_watermark.0
     }
 
@@ -214,21 +214,21 @@ impl Rules {
 
     /// Decompresses a batch, and adds its size to `decoded_bytes`.
     fn decode(&mut self, bytes: &Bytes) -> Result<Records, FilterError> {
-        let records = Records::of(bytes)?.without_headers();
+        let records = Records::of(bytes)?;
         self.decoded_bytes += records.plain().len() as u64;
         Ok(records)
     }
 
     /// Decides on one record. In the mapped range, a record without a key or with a superseded one is
     /// removed, a key's latest value stays, and a tombstone stays until its delete horizon.
-    fn verdict(&self, header: &BatchHeader, record: &Record) -> Verdict {
+    fn verdict(&self, header: &BatchHeader, record: &RecordRef<'_>) -> Verdict {
         if record.offset >= self.mapped_end {
             return Verdict::Keep;
         }
 
         // A marker that is not needed expires like a tombstone.
         if !header.is_control() {
-            let Some(key) = &record.key else { return Verdict::Remove };
+            let Some(key) = record.key else { return Verdict::Remove };
             let is_superseded = self.keys.get(key).is_some_and(|latest| latest > record.offset);
             if is_superseded {
                 return Verdict::Remove;

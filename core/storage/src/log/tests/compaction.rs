@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_model::batch::MAX_DECOMPRESSED_BYTES;
 use minikafka_model::batch::{Batch, BatchBuilder, CompressionType, Header, ProducerStamp, Record, Records};
-use minikafka_model::batch::{MAX_DECOMPRESSED_BYTES, Verdict, filter_batch};
 use minikafka_model::{ProducerEpoch, ProducerId, Sequence};
 
 use super::*;
@@ -555,18 +555,6 @@ fn a_step_is_limited_by_the_decompressed_size() {
     let mut round = log.start_round(backlog(&log, EAGER, now()), BUFFER, 0);
     round.work(5000).unwrap();
     assert_eq!(round.end_offset(), Offset(2));
-}
-
-#[test]
-fn filtering_allocates_no_record_headers() {
-    let (_, log) = log_of(&["ab"]);
-    let mut allocated = Vec::new();
-    let decide = |record: &Record| {
-        allocated.push(record.headers.capacity());
-        Verdict::Keep
-    };
-    filter_batch(Records::of(&read_all(&log)[0]).unwrap(), decide).unwrap();
-    assert_eq!(allocated, [0, 0]);
 }
 
 #[test]
