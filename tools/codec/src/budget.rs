@@ -7,6 +7,9 @@ use serde::Serialize;
 use crate::error::Error;
 use crate::limits::{MAX_BYTES, MAX_DEPTH, MAX_NAME_BYTES, MAX_SCHEMA_BYTES, MAX_SCHEMA_FILES, MAX_VALUES};
 
+/// The initial capacity for a record's bytes or text. A small one would otherwise be reallocated five times.
+pub(crate) const SMALL_RECORD_BYTES: usize = 256;
+
 pub(crate) fn check_size(bytes: usize, limit: usize) -> Result<(), Error> {
     if bytes > limit { Err(Error::TooLarge(limit)) } else { Ok(()) }
 }
@@ -73,10 +76,16 @@ impl SchemaBudget {
 }
 
 /// JSON text that cannot outgrow [`MAX_BYTES`].
-#[derive(Default)]
 pub(crate) struct BoundedText(Vec<u8>);
 
+impl Default for BoundedText {
+    fn default() -> Self {
+        Self(Vec::with_capacity(SMALL_RECORD_BYTES))
+    }
+}
+
 impl BoundedText {
+    #[inline]
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), Error> {
         check_size(self.0.len() + bytes.len(), MAX_BYTES)?;
         self.0.extend_from_slice(bytes);
@@ -110,7 +119,12 @@ impl BoundedText {
 
 impl io::Write for BoundedText {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.push(bytes).map(|()| bytes.len()).map_err(io::Error::other)
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.push(bytes).map_err(io::Error::other)
     }
 
     fn flush(&mut self) -> io::Result<()> {

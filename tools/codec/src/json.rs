@@ -25,7 +25,8 @@ pub(crate) struct Parsed {
 
 /// Parses JSON that is within the limits.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Error> {
-    let mut tokens = tokens(validate(bytes)?).filter(|it| !matches!(it.trim_ascii(), "" | "," | ":"));
+    let mut tokens =
+        tokens(validate(bytes)?).filter(|it| !matches!(*it, " " | "\t" | "\n" | "\r" | "," | ":"));
     let first = tokens.next().ok_or(Error::Truncated)?;
     let mut builder = Builder { tokens, budget: Budget::default(), rounded: HashSet::new() };
     Ok(Parsed { value: builder.value(first, 1)?, rounded: builder.rounded })
@@ -54,15 +55,16 @@ impl<'a, T: Iterator<Item = &'a str>> Builder<T> {
             "{" => {
                 let mut fields = Map::new();
                 while let Some(name) = self.tokens.next().filter(|it| *it != "}") {
-                    let name = serde_json::from_str(name).map_err(Error::invalid)?;
+                    let name = string(name)?;
                     let first = self.tokens.next().ok_or(Error::Truncated)?;
                     fields.insert(name, self.value(first, depth + 1)?);
                 }
                 Ok(fields.into())
             }
-            _ if token.starts_with(['"', 't', 'f', 'n']) => {
-                serde_json::from_str(token).map_err(Error::invalid)
-            }
+            "true" => Ok(true.into()),
+            "false" => Ok(false.into()),
+            "null" => Ok(Value::Null),
+            _ if token.starts_with('"') => string(token).map(Value::String),
             _ => self.number(token).map(Value::Number),
         }
     }
@@ -82,6 +84,15 @@ impl<'a, T: Iterator<Item = &'a str>> Builder<T> {
             self.rounded.insert(number.clone());
         }
         Ok(number)
+    }
+}
+
+/// Returns the text of a string token.
+fn string(token: &str) -> Result<String, Error> {
+    if token.contains('\\') {
+        serde_json::from_str(token).map_err(Error::invalid)
+    } else {
+        Ok(token[1..token.len() - 1].to_owned())
     }
 }
 

@@ -38,7 +38,7 @@ fn adapt_any(any: &MessageDescriptor, object: &mut Map<String, Value>) {
 }
 
 fn adapt_fields(message: &MessageDescriptor, object: &mut Map<String, Value>) {
-    for (name, value) in object {
+    for (name, value) in object.iter_mut().filter(|(_, value)| !value.is_string()) {
         let field = message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name));
         let Some(field) = field else { continue };
         match (field.kind(), value) {

@@ -9,6 +9,7 @@ use serde_json::{Number, Value};
 
 use super::walk::for_each_child;
 use super::{any, input};
+use crate::budget::SMALL_RECORD_BYTES;
 use crate::error::Error;
 use crate::json::Parsed;
 
@@ -29,19 +30,23 @@ pub(crate) fn encode(descriptor: &MessageDescriptor, json: Parsed) -> Result<Vec
     }
 
     check_and_unwrap(&mut message)?;
-    Ok(message.encode_to_vec())
+    // `encode_to_vec` would walk the fields once more, for the length.
+    let mut bytes = Vec::with_capacity(SMALL_RECORD_BYTES);
+    message.encode_raw(&mut bytes);
+    Ok(bytes)
 }
 
 /// Builds a message from JSON. An error names the path of its field.
 fn convert(descriptor: &MessageDescriptor, value: &Value) -> Result<DynamicMessage, Error> {
-    let mut track = serde_path_to_error::Track::new();
-    let converted = DynamicMessage::deserialize(
-        descriptor.clone(),
-        serde_path_to_error::Deserializer::new(value, &mut track),
-    );
-    converted.map_err(|error| match track.path().to_string().as_str() {
-        "." => Error::invalid(error),
-        path => Error::invalid(error).in_field(path),
+    DynamicMessage::deserialize(descriptor.clone(), value).map_err(|error| {
+        // Tracking the path copies the name of every field, so only a value that has failed pays for it.
+        let mut track = serde_path_to_error::Track::new();
+        let tracking = serde_path_to_error::Deserializer::new(value, &mut track);
+        let _ = DynamicMessage::deserialize(descriptor.clone(), tracking);
+        match track.path().to_string().as_str() {
+            "." => Error::invalid(error),
+            path => Error::invalid(error).in_field(path),
+        }
     })
 }
 
@@ -73,10 +78,14 @@ pub(super) fn check_proto2_rules(message: &DynamicMessage) -> Result<(), Error> 
         if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
             return Err(Error::invalid("it is required, but missing").in_field(field.name()));
         }
+        if let kind @ (Kind::Enum(_) | Kind::Message(_)) = field.kind()
+            && message.has_field(&field)
+        {
+            check_closed_enums(&kind, &message.get_field(&field))
+                .map_err(|error| error.in_field(field.name()))?;
+        }
     }
-    message.fields().try_for_each(|(field, value)| {
-        check_closed_enums(&field.kind(), value).map_err(|error| error.in_field(field.name()))
-    })
+    Ok(())
 }
 
 /// Refuses a number that its proto2 enum lacks, because a reader would drop it.
