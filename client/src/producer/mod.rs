@@ -153,6 +153,15 @@ impl Producer {
             }
         }
 
+        // Boxed, because every send would otherwise copy the state of this large future.
+        Box::pin(self.enqueue_in_turn(record, may_buffer_at_once)).await
+    }
+
+    async fn enqueue_in_turn(
+        &self,
+        record: &Record,
+        may_buffer_at_once: bool,
+    ) -> Result<Delivery, EnqueueError> {
         let place = self.core.send_queue.join(record);
         let waiting = place.track_polls(async {
             if !may_buffer_at_once {

@@ -25,9 +25,10 @@ pub(crate) fn bad_config(error: ConfigError) -> Failure {
     Failure::usage(error)
 }
 
-/// Creates a client builder. Applies the defaults, then the configuration file, then the command line.
+/// Applies the defaults to `builder`, then the configuration file, then the command line.
 /// `extra` holds the settings of the command itself.
 pub(crate) fn builder(
+    mut builder: ClientBuilder,
     flags: &Connection,
     kind: ClientKind,
     extra: &[(&str, &str)],
@@ -49,7 +50,6 @@ pub(crate) fn builder(
     let timeouts = Timeouts::new(flags.timeout, &user_settings);
     let is_kept = |key: &str| !timeouts.drops_request_timeout || key != "request.timeout.ms";
 
-    let mut builder = Client::builder();
     for (key, value) in defaults(&timeouts) {
         builder = builder.set(key, value).map_err(bad_config)?;
     }

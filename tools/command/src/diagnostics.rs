@@ -124,7 +124,9 @@ impl Connection {
     pub fn brokers(&self) -> Outcome<Brokers> {
         Ok(Brokers::new(
             &self.servers(),
-            builder(self, ClientKind::Admin, &[])?.connector().map_err(Failure::usage)?,
+            builder(minikafka_client::Client::builder(), self, ClientKind::Admin, &[])?
+                .connector()
+                .map_err(Failure::usage)?,
         ))
     }
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use minikafka_model::encoding::{self, Comments, Transcoder};
 use tokio::sync::mpsc;
 
@@ -46,9 +46,9 @@ enum LoneCr {
 /// passed on unchanged, because records need not be text.
 #[derive(Debug)]
 pub struct Lines {
-    chunks: mpsc::Receiver<io::Result<Bytes>>,
+    chunks: mpsc::Receiver<io::Result<BytesMut>>,
     /// The unread rest of the current chunk.
-    chunk: Bytes,
+    chunk: BytesMut,
     /// The maximum length of a line, in bytes.
     limit: usize,
     /// The number of the current line, counted from 1.
@@ -71,7 +71,7 @@ impl Lines {
         });
         Lines {
             chunks,
-            chunk: Bytes::new(),
+            chunk: BytesMut::new(),
             limit,
             number: 0,
             skipping: false,
@@ -88,9 +88,9 @@ impl Lines {
     /// Returns the next line, or `None` at the end of the input. Not cancel safe.
     ///
     /// A line fails as soon as it exceeds the limit. The next call continues after that line.
-    pub async fn next_line(&mut self) -> Option<Result<Vec<u8>, LineError>> {
+    pub async fn next_line(&mut self) -> Option<Result<Bytes, LineError>> {
         self.number += 1;
-        let mut line = Vec::new();
+        let mut line = BytesMut::new();
         loop {
             if self.chunk.is_empty() {
                 match self.chunks.recv().await {
@@ -119,23 +119,25 @@ impl Lines {
             }
         }
 
-        line.pop_if(|byte| *byte == b'\r');
-        if self.number == 1 && line.starts_with(BYTE_ORDER_MARK) {
-            line.drain(..BYTE_ORDER_MARK.len());
+        if line.ends_with(b"\r") {
+            line.truncate(line.len() - 1);
         }
-        Some(Ok(line))
+        if self.number == 1 && line.starts_with(BYTE_ORDER_MARK) {
+            line.advance(BYTE_ORDER_MARK.len());
+        }
+        Some(Ok(line.freeze()))
     }
 
     /// Moves the chunk's bytes to `line`, up to a line end. Returns whether there was one.
-    fn take_until_line_end(&mut self, line: &mut Vec<u8>) -> bool {
+    fn take_until_line_end(&mut self, line: &mut BytesMut) -> bool {
         if !self.chunk.is_empty() && std::mem::take(&mut self.after_cr) && self.chunk[0] == b'\n' {
             self.chunk.advance(1);
         }
         let other_end = if self.lone_cr == LoneCr::EndsLine { b'\r' } else { b'\n' };
         let end = memchr::memchr2(b'\n', other_end, &self.chunk);
         let length = end.unwrap_or(self.chunk.len());
-        line.extend_from_slice(&self.chunk[..length]);
-        self.chunk.advance(length);
+        // This copies only if the line began in an earlier chunk.
+        line.unsplit(self.chunk.split_to(length));
         if end.is_some() {
             self.after_cr = self.chunk.get_u8() == b'\r';
         }
@@ -150,14 +152,14 @@ impl Lines {
 
     /// Switches to ending a line at each CR. `read` holds all the input so far, and becomes the current
     /// chunk, so that it is split again under the new rule.
-    fn split_at_cr(&mut self, read: &mut Vec<u8>) {
+    fn split_at_cr(&mut self, read: &mut BytesMut) {
         self.lone_cr = LoneCr::EndsLine;
-        self.chunk = std::mem::take(read).into();
+        self.chunk = std::mem::take(read);
     }
 }
 
 /// Passes the input to `send` until it ends or `send` returns false.
-fn read_chunks(mut source: impl Read, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
+fn read_chunks(mut source: impl Read, send: impl Fn(BytesMut) -> bool) -> io::Result<()> {
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut transcoder = Transcoder::Start(None);
     loop {
@@ -165,7 +167,7 @@ fn read_chunks(mut source: impl Read, send: impl Fn(Bytes) -> bool) -> io::Resul
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             result => result?,
         };
-        if !send(transcoder.push(&buffer[..count])?.into()) || count == 0 {
+        if !send(Bytes::from(transcoder.push(&buffer[..count])?).into()) || count == 0 {
             return Ok(());
         }
     }
@@ -205,7 +207,7 @@ mod tests {
                 let mut lines = Lines { lone_cr, ..Lines::spawn(Read::chain(first, second), 10) };
                 let mut found = Vec::new();
                 while let Some(line) = lines.next_line().await {
-                    found.push(String::from_utf8(line.unwrap()).unwrap());
+                    found.push(String::from_utf8(line.unwrap().into()).unwrap());
                 }
                 assert_eq!(found.join("|"), expected, "{input:?} split at {split}");
             }

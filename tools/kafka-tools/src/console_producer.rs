@@ -2,15 +2,14 @@
 //! headers.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_client::{
-    AttemptOutcome, Client, Delivery, EnqueueError, Error, GaveUp, Header, ProduceError, Record,
-};
-use minikafka_command::{ClientKind, Failure, Interrupts, Kind, LineError, Lines, run_member};
+use encoding_rs::UTF_8;
+use minikafka_client::{AttemptOutcome, Client, EnqueueError, Error, GaveUp, Header, ProduceError, Record};
+use minikafka_command::{ClientKind, Deliveries, Failure, Interrupts, Kind, LineError, Lines, run_member};
 use minikafka_model::ErrorCode;
-use tokio::sync::mpsc;
 
 use crate::cause;
 use crate::connect::{Settings, check_addresses, properties};
@@ -266,8 +265,8 @@ impl Reader {
     }
 
     /// Parses a line: the headers and the key, if they are expected, and then the value.
-    fn record(&self, topic: &str, line: &str, number: usize) -> Result<Record, Exception> {
-        let mut record = Record::to(topic);
+    fn record(&self, topic: &Arc<str>, line: &str, number: usize) -> Result<Record, Exception> {
+        let mut record = Record::to(Arc::clone(topic));
         let mut rest = line;
         if self.parse_headers {
             let (headers, after) =
@@ -305,9 +304,11 @@ async fn send(
     let acks = client.config().acks;
     let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size).ending_at_any_cr();
 
-    let (deliveries, mut pending) = mpsc::channel::<Delivery>(MAX_PENDING);
-    let reporting = async move {
-        while let Some(delivery) = pending.recv().await {
+    let shared_topic = Arc::from(topic);
+
+    let deliveries: Deliveries = Deliveries::new(MAX_PENDING);
+    let reporting = async {
+        while let Some(delivery) = deliveries.pop().await {
             if let Err(error) = delivery.await {
                 report(delivery_exception(&error), Failure::from(error).with_acks(acks)).await;
             }
@@ -317,13 +318,11 @@ async fn send(
     // A record that cannot be delivered ends the tool only with `--sync`.
     let after_failure = || if is_sync { Err(Stop::Exit(1)) } else { Ok(()) };
     let reading = async {
-        // Dropping it ends the reporting.
-        let deliveries = deliveries;
         let mut number = 0;
         while let Some(line) = lines.next_line().await {
             number += 1;
             let line = match &line {
-                Ok(line) => String::from_utf8_lossy(line),
+                Ok(line) => UTF_8.decode_without_bom_handling(line).0,
                 Err(error @ LineError::TooLong { .. }) => {
                     err(Exception::kafka("RecordTooLargeException", error.to_string()));
                     after_failure()?;
@@ -334,7 +333,7 @@ async fn send(
                 }
             };
 
-            let record = reader.record(topic, line.trim_end_matches('\r'), number)?;
+            let record = reader.record(&shared_topic, line.trim_end_matches('\r'), number)?;
             match producer.send(record).await {
                 Ok(delivery) if is_sync => {
                     if let Err(error) = delivery.await {
@@ -342,11 +341,7 @@ async fn send(
                         after_failure()?;
                     }
                 }
-                Ok(delivery) => {
-                    if deliveries.send(delivery).await.is_err() {
-                        break;
-                    }
-                }
+                Ok(delivery) => deliveries.push(delivery).await,
                 Err(error) => {
                     report(enqueue_exception(topic, &error, client), error.into()).await;
                     after_failure()?;
@@ -360,6 +355,7 @@ async fn send(
             result = reading => result,
             code = interrupts.recv() => Err(Stop::Exit(code)),
         };
+        deliveries.close();
         producer.flush().await;
         result
     };
@@ -432,19 +428,19 @@ mod tests {
             reader.set(key, "true".to_owned());
         }
         reader.set("null.marker", "NULL".to_owned());
-        let record = reader.record("t", "a:1,b:NULL\tkey\tvalue\tmore", 1).expect("good");
+        let record = reader.record(&"t".into(), "a:1,b:NULL\tkey\tvalue\tmore", 1).expect("good");
         assert_eq!((record.headers.len(), record.headers[1].value.as_deref()), (2, None));
         assert_eq!(
             (record.key.as_deref(), record.value.as_deref()),
             (Some(&b"key"[..]), Some(&b"value\tmore"[..]))
         );
-        let error = reader.record("t", "\tkey\tvalue", 2).expect_err("no pair");
+        let error = reader.record(&"t".into(), "\tkey\tvalue", 2).expect_err("no pair");
         assert_eq!(error.message(), "No header key separator found in pair '' on line number 2");
         reader.set("parse.headers", "false".to_owned());
-        let error = reader.record("t", "nothing", 3).expect_err("no key");
+        let error = reader.record(&"t".into(), "nothing", 3).expect_err("no key");
         assert_eq!(error.message(), "No key separator found on line number 3: 'nothing'");
         reader.set("ignore.error", "true".to_owned());
-        let record = reader.record("t", "nothing", 3).expect("ignored");
+        let record = reader.record(&"t".into(), "nothing", 3).expect("ignored");
         assert_eq!((record.key, record.value.as_deref()), (None, Some(&b"nothing"[..])));
     }
 }

@@ -43,14 +43,20 @@ pub(super) struct Edit<'a> {
 impl Edit<'_> {
     /// Returns the bytes to write.
     pub(super) async fn apply(&self) -> Result<Option<Bytes>, InvalidRecord> {
-        let Part { name, bytes, given, .. } = self.part;
+        let Part { bytes, given, .. } = self.part;
         if matches!(given, Given::Text(_)) {
             self.check_framing()?;
         }
         if self.part.field("decoded").is_none() && self.part.field("branches").is_none() {
             return Ok(bytes.clone());
         }
+        // Boxed, because every line would otherwise copy the state of this large future.
+        Box::pin(self.apply_decoded()).await
+    }
 
+    /// Returns the bytes to write for a line that has a decoding.
+    async fn apply_decoded(&self) -> Result<Option<Bytes>, InvalidRecord> {
+        let Part { name, bytes, given, .. } = self.part;
         let Some(bytes) = bytes else {
             return match given {
                 Given::Null => Err(InvalidRecord::DecodedNull(name)),

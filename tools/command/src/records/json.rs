@@ -2,7 +2,6 @@
 
 use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -204,10 +203,8 @@ impl Part<'_> {
     }
 }
 
-/// A parsed line.
+/// The key and the value of a parsed line.
 pub(super) struct Line<'a> {
-    /// The record, still without its key and value.
-    pub(super) record: Record,
     pub(super) key: Part<'a>,
     pub(super) value: Part<'a>,
 }
@@ -216,9 +213,9 @@ pub(super) fn encode(encoder: &Encoder, part: &'static str, text: Bytes) -> Resu
     encoder.encode(text).map_err(|error| InvalidRecord::Encoding(part, error))
 }
 
-/// Parses a line into a record for `topic`, with one encoder for the key and one for the value.
+/// Parses a line, with one encoder for the key and one for the value. Its other fields go into `record`.
 pub(super) fn parse<'a>(
-    topic: Arc<str>,
+    record: &mut Record,
     line: &'a [u8],
     (key, value): &(Encoder, Encoder),
 ) -> Result<Line<'a>, InvalidRecord> {
@@ -226,7 +223,6 @@ pub(super) fn parse<'a>(
     let key = object.take_part("key", key)?;
     let value = object.take_part("value", value)?;
 
-    let mut record = Record::to(topic);
     record.partition = object.take("partition", "an integer")?.map(PartitionIndex);
     // A record without a timestamp is printed with -1.
     record.timestamp = object.take::<i64>("timestamp", "an integer")?.filter(|it| *it != -1).map(WallMs);
@@ -241,5 +237,5 @@ pub(super) fn parse<'a>(
     }
 
     object.finish(&IGNORED)?;
-    Ok(Line { record, key, value })
+    Ok(Line { key, value })
 }

@@ -5,16 +5,18 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::future::LocalBoxFuture;
-use minikafka_client::{Client, Delivery, EnqueueError, GaveUp, ProduceError, Producer, Record, Stored};
+use minikafka_client::{
+    Client, Delivery, EnqueueError, GaveUp, Header, ProduceError, Producer, Record, Stored,
+};
 use minikafka_codec::{Codec, Encoder, Format, Origin};
-use minikafka_model::TraceId;
+use minikafka_model::{PartitionIndex, TraceId};
 use serde_json::json;
-use tokio::sync::mpsc;
 
 use super::edits::{Edit, Warnings};
 use super::json::{InvalidRecord, Line, Part, encode, parse};
+use crate::deliveries::Deliveries;
 use crate::errln;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Output;
@@ -82,11 +84,11 @@ impl Writing<'_> {
     }
 
     async fn write(&self, client: &Client) -> Outcome {
-        let (deliveries, pending) = mpsc::channel::<Delivery>(MAX_PENDING);
+        let deliveries = Deliveries::new(MAX_PENDING);
         let expired = Cell::new(0);
         let (failure, tally) = tokio::join!(
-            self.send_lines(client, deliveries, &expired),
-            await_deliveries(pending, self.offset_output, &expired)
+            self.send_lines(client, &deliveries, &expired),
+            await_deliveries(&deliveries, self.offset_output, &expired)
         );
         tally.print();
         failure.or(tally.first_failure).or(tally.output_failure).map_or(Ok(()), Err)
@@ -96,7 +98,7 @@ impl Writing<'_> {
     async fn send_lines(
         &self,
         client: &Client,
-        deliveries: mpsc::Sender<Delivery>,
+        deliveries: &Deliveries,
         expired: &Cell<u64>,
     ) -> Option<Failure> {
         let producer = client.producer();
@@ -119,7 +121,7 @@ impl Writing<'_> {
                 Err(error) => Err(line_failure(error, limit)),
             };
             match sent {
-                Ok(delivery) => deliveries.send(delivery).await.expect("the receiver outlives the sender"),
+                Ok(delivery) => deliveries.push(delivery).await,
                 Err(error) => {
                     failure = Some(error);
                     break;
@@ -135,7 +137,7 @@ impl Writing<'_> {
             }
         }
 
-        drop(deliveries);
+        deliveries.close();
         producer.flush().await;
         failure
     }
@@ -144,14 +146,14 @@ impl Writing<'_> {
     async fn send(
         &self,
         producer: &Producer,
-        line: Vec<u8>,
+        line: Bytes,
         number: u64,
         warnings: &Warnings,
     ) -> Outcome<Delivery> {
-        let record = self
-            .record(line, number, warnings)
-            .await
-            .map_err(|error| Failure::error(format!("line {number} of standard input: {error}")))?;
+        let mut record = Record::to(self.topic.clone());
+        if let Err(error) = self.fill(&mut record, line, number, warnings).await {
+            return Err(Failure::error(format!("line {number} of standard input: {error}")));
+        }
         producer.send(record).await.map_err(|error| match error {
             EnqueueError::NoSuchPartition { .. } if self.partition.is_none() => {
                 let hint = format!(
@@ -163,54 +165,69 @@ impl Writing<'_> {
         })
     }
 
-    async fn record(&self, line: Vec<u8>, number: u64, warnings: &Warnings) -> Result<Record, InvalidRecord> {
-        let mut record = match self.format {
-            LineFormat::Text { key_separator } => self.text_record(line.into(), key_separator)?,
-            LineFormat::Json => self.json_record(&line, number, warnings).await?,
-        };
-        if let Some(partition) = self.partition {
-            record = record.partition(partition);
+    /// Fills in a record from a line. Returning it would copy it several times.
+    async fn fill(
+        &self,
+        record: &mut Record,
+        line: Bytes,
+        number: u64,
+        warnings: &Warnings,
+    ) -> Result<(), InvalidRecord> {
+        match self.format {
+            LineFormat::Text { key_separator } => self.fill_from_text(record, line, key_separator)?,
+            LineFormat::Json => self.fill_from_json(record, &line, number, warnings).await?,
         }
+        if let Some(partition) = self.partition {
+            record.partition = Some(PartitionIndex(partition));
+        }
+        let header =
+            |key: &str, value: String| Header { key: key.to_owned().into(), value: Some(value.into()) };
         for (key, value) in self.headers {
-            record = record.header(key.clone(), value.clone());
+            record.headers.push(header(key, value.clone()));
         }
         if let Some(id) = self.trace_id {
-            record = record.header(TraceId::HEADER, id.parent(rand::random()));
+            record.headers.push(header(TraceId::HEADER, id.parent(rand::random())));
         }
-        Ok(record)
+        Ok(())
     }
 
-    async fn json_record(
+    async fn fill_from_json(
         &self,
+        record: &mut Record,
         line: &[u8],
         line_number: u64,
         warnings: &Warnings,
-    ) -> Result<Record, InvalidRecord> {
-        let Line { mut record, key, value } = parse(self.topic.clone(), line, &self.encoders)?;
+    ) -> Result<(), InvalidRecord> {
+        let Line { key, value } = &parse(record, line, &self.encoders)?;
         let headers = &record.headers;
         let bytes = async |part: &Part<'_>, format: &Format, encoder: &Encoder| {
             let origin = Origin { topic: &self.topic, part: part.name, headers };
             Edit { part, origin, codec: self.codec, format, encoder, line_number, warnings }.apply().await
         };
-        let key = bytes(&key, &self.formats.0, &self.encoders.0).await?;
-        let value = bytes(&value, &self.formats.1, &self.encoders.1).await?;
+        let key = bytes(key, &self.formats.0, &self.encoders.0).await?;
+        let value = bytes(value, &self.formats.1, &self.encoders.1).await?;
 
         record.key = key;
         record.value = value;
-        Ok(record)
+        Ok(())
     }
 
     /// Splits a line into key and value at the first separator. A line without one is all value.
-    fn text_record(&self, mut line: Bytes, separator: Option<&str>) -> Result<Record, InvalidRecord> {
+    fn fill_from_text(
+        &self,
+        record: &mut Record,
+        mut line: Bytes,
+        separator: Option<&str>,
+    ) -> Result<(), InvalidRecord> {
         let (key_encoder, value_encoder) = &self.encoders;
-        let mut record = Record::to(self.topic.clone());
         if let Some(separator) = separator.filter(|text| !text.is_empty())
             && let Some(key_end) = memchr::memmem::find(&line, separator.as_bytes())
         {
-            record = record.key(encode(key_encoder, "key", line.slice(..key_end))?);
-            line = line.slice(key_end + separator.len()..);
+            record.key = Some(encode(key_encoder, "key", line.split_to(key_end))?);
+            line.advance(separator.len());
         }
-        Ok(record.value(encode(value_encoder, "value", line)?))
+        record.value = Some(encode(value_encoder, "value", line)?);
+        Ok(())
     }
 }
 
@@ -229,13 +246,9 @@ fn line_failure(error: LineError, max_request_size: usize) -> Failure {
 /// Awaits and counts the deliveries in input order. `expired` counts those that time out.
 ///
 /// A closed or full standard output ends only the printing, so that the rest of the input is still written.
-async fn await_deliveries(
-    mut deliveries: mpsc::Receiver<Delivery>,
-    mut show: Option<Output>,
-    expired: &Cell<u64>,
-) -> Tally {
+async fn await_deliveries(deliveries: &Deliveries, mut show: Option<Output>, expired: &Cell<u64>) -> Tally {
     let mut tally = Tally::default();
-    while let Some(delivery) = deliveries.recv().await {
+    while let Some(delivery) = deliveries.pop().await {
         match delivery.await {
             Ok(stored) => {
                 tally.delivered += 1;
@@ -312,7 +325,10 @@ mod tests {
 
         let warnings = Warnings::default();
         let record_of = |line: &[u8]| {
-            writing.record(line.to_vec(), 1, &warnings).now_or_never().expect("no lookup").expect("raw")
+            let mut record = Record::to("orders");
+            let filled = writing.fill(&mut record, Bytes::copy_from_slice(line), 1, &warnings).now_or_never();
+            filled.expect("no lookup").expect("raw");
+            record
         };
 
         let record = record_of(b"k::v::w");
