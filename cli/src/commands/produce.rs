@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minikafka_client::{Client, NewTopic, TopicView};
 use minikafka_command::records::{LineFormat, Writing};
-use minikafka_command::{ClientKind, Failure, Outcome, connect_from, errln, run_with_worker};
+use minikafka_command::{ClientKind, Failure, Outcome, connect_as, errln, run_with_worker};
 use minikafka_model::ErrorCode;
 
 use super::{topic, trace};
@@ -13,9 +13,6 @@ use crate::args::{Input, Produce};
 /// The timeout of each lookup of the topic. It is short, because the lookups serve only the note that the
 /// topic was created automatically.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// The default of `batch.size`. The client's 16 KiB would cost a request for every few large records. Larger batches gain
-/// little more, and would exceed the `max.message.bytes` of more topics.
-const BATCH_SIZE: &str = "131072";
 
 /// Writes every line and returns the first failure, if any.
 pub(crate) fn produce(args: &Produce) -> Outcome {
@@ -54,8 +51,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         if args.idempotent {
             extra.push(("enable.idempotence", "true"));
         }
-        let base = Client::builder().set("batch.size", BATCH_SIZE).map_err(Failure::error)?;
-        let client = connect_from(base, &args.connection, ClientKind::Producer, &extra).await?;
+        let client = connect_as(&args.connection, ClientKind::Producer, &extra).await?;
 
         let name = args.topic.name();
         let is_new = is_missing(&client, name).await;

@@ -25,10 +25,9 @@ pub(crate) fn bad_config(error: ConfigError) -> Failure {
     Failure::usage(error)
 }
 
-/// Applies the defaults to `builder`, then the configuration file, then the command line.
+/// Creates a client builder. Applies the defaults, then the configuration file, then the command line.
 /// `extra` holds the settings of the command itself.
 pub(crate) fn builder(
-    mut builder: ClientBuilder,
     flags: &Connection,
     kind: ClientKind,
     extra: &[(&str, &str)],
@@ -50,6 +49,7 @@ pub(crate) fn builder(
     let timeouts = Timeouts::new(flags.timeout, &user_settings);
     let is_kept = |key: &str| !timeouts.drops_request_timeout || key != "request.timeout.ms";
 
+    let mut builder = Client::builder();
     for (key, value) in defaults(&timeouts) {
         builder = builder.set(key, value).map_err(bad_config)?;
     }

@@ -1,6 +1,6 @@
 //! Builds a connected client from the connection flags.
 
-use minikafka_client::{Admin, BrokerError, Client, ClientBuilder, Error, TopicView};
+use minikafka_client::{Admin, BrokerError, Client, Error, TopicView};
 use minikafka_model::ErrorCode;
 
 use crate::client_builder::{bad_config, builder};
@@ -16,17 +16,7 @@ pub async fn connect(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<Clie
 
 /// Like [`connect`], for any kind of client.
 pub async fn connect_as(flags: &Connection, kind: ClientKind, extra: &[(&str, &str)]) -> Outcome<Client> {
-    connect_from(Client::builder(), flags, kind, extra).await
-}
-
-/// Like [`connect_as`], with settings in `base` that the user's file and flags override.
-pub async fn connect_from(
-    base: ClientBuilder,
-    flags: &Connection,
-    kind: ClientKind,
-    extra: &[(&str, &str)],
-) -> Outcome<Client> {
-    let client = builder(base, flags, kind, extra)?.build().map_err(bad_config)?;
+    let client = builder(flags, kind, extra)?.build().map_err(bad_config)?;
     client.connect().await?;
     Ok(client)
 }
@@ -34,7 +24,7 @@ pub async fn connect_from(
 /// Like [`connect`], and also returns the same servers as [`Brokers`] for queries. Both come from one read of
 /// the configuration file, which may be a pipe.
 pub async fn connect_with_brokers(flags: &Connection) -> Outcome<(Client, Brokers)> {
-    let builder = builder(Client::builder(), flags, ClientKind::Admin, &[])?;
+    let builder = builder(flags, ClientKind::Admin, &[])?;
     let connector = builder.connector().map_err(bad_config)?;
     let client = builder.build().map_err(bad_config)?;
     client.connect().await?;

@@ -124,9 +124,7 @@ impl Connection {
     pub fn brokers(&self) -> Outcome<Brokers> {
         Ok(Brokers::new(
             &self.servers(),
-            builder(minikafka_client::Client::builder(), self, ClientKind::Admin, &[])?
-                .connector()
-                .map_err(Failure::usage)?,
+            builder(self, ClientKind::Admin, &[])?.connector().map_err(Failure::usage)?,
         ))
     }
 

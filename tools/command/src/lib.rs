@@ -28,7 +28,7 @@ mod runtime;
 pub use bulk::call_each;
 pub use cause::explained;
 pub use client_file::ClientKind;
-pub use connect::{connect, connect_as, connect_from, connect_with_brokers, describe_permitted};
+pub use connect::{connect, connect_as, connect_with_brokers, describe_permitted};
 pub use deliveries::Deliveries;
 pub use diagnostics::{Brokers, QueryConnection, query_brokers};
 pub use failure::{Declined, Failure, Kind, Outcome, Report};
