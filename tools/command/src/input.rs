@@ -96,7 +96,7 @@ impl Lines {
                 match self.chunks.recv().await {
                     Some(Ok(chunk)) => self.chunk = chunk,
                     Some(Err(error)) => return Some(Err(error.into())),
-                    None if line.is_empty() => return None,
+                    None if line.is_empty() || (self.number == 1 && line == BYTE_ORDER_MARK) => return None,
                     None if self.may_have_cr_ends() && line.ends_with(b"\r") => self.split_at_cr(&mut line),
                     None => break,
                 }
@@ -181,6 +181,11 @@ mod tests {
     async fn an_endless_line_fails() {
         let line = Lines::spawn(io::repeat(b'x'), 1 << 20).next_line().await;
         assert!(matches!(line, Some(Err(LineError::TooLong { number: 1, .. }))));
+    }
+
+    #[tokio::test]
+    async fn a_byte_order_mark_alone_is_no_line() {
+        assert!(Lines::spawn(BYTE_ORDER_MARK, 10).next_line().await.is_none());
     }
 
     #[tokio::test]
