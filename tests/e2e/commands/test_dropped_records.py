@@ -80,6 +80,23 @@ def test_produce_writes_all_its_input_whatever_becomes_of_its_output(relay, topi
     assert pipeline(relay, f"minikafka consume {topic} --from beginning --to end").stdout == lines
 
 
+def test_produce_without_acks_fits_a_small_size_limit(relay, topic):
+    script = f"""minikafka topic create {topic}-small --partitions 1 -c max.message.bytes=20000 >&2
+        seq {COUNT} | minikafka produce {topic}-small --acks 0
+        minikafka consume {topic}-small --from beginning --max {COUNT} | tail -1"""
+    assert pipeline(relay, script).stdout == f"{COUNT}\n"
+
+
+def test_produce_reads_no_faster_than_its_quota_allows():
+    """The input takes twice the timeout, so records that were all buffered at once would expire."""
+    with Cluster("--brokers=1", "--controllers=1", config={"quota.window.num": 2}) as cluster:
+        quota = "--alter --add-config producer_byte_rate=350000 --entity-type clients --entity-default"
+        minikafka("kafka-configs.sh", "--bootstrap-server", cluster.bootstrap, *quota.split())
+        lines = f"{'x' * 99}\n" * 60_000
+        result = minikafka("produce", "slow", "--timeout", "9s", "-b", cluster.bootstrap, stdin=lines)
+        assert "60000 records delivered" in result.stderr
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_is_no_success_of_produce(relay, topic, number):
     command = [BINARY, "produce", topic, "-v", "-b", relay.address]

@@ -306,7 +306,7 @@ async fn send(
 
     let shared_topic = Arc::from(topic);
 
-    let deliveries: Deliveries = Deliveries::new(MAX_PENDING);
+    let deliveries: Deliveries = Deliveries::new(MAX_PENDING..=MAX_PENDING);
     let reporting = async {
         while let Some(delivery) = deliveries.pop().await {
             if let Err(error) = delivery.await {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::io::{self, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,9 +24,8 @@ use crate::flags::Output;
 use crate::input::{LineError, Lines};
 use crate::output::{Written, written};
 
-/// Reading pauses while this many deliveries are pending. They must be enough to fill large batches, or each batch
-/// waits for `linger.ms`.
-const MAX_PENDING: usize = 1 << 16;
+/// Reading pauses while this many deliveries are pending: the first number for a slow cluster, and the last for a fast one.
+const MAX_PENDING: RangeInclusive<usize> = 4096..=65_536;
 /// The number of failures that are printed individually.
 const MAX_PRINTED_FAILURES: u64 = 10;
 /// The maximum number of characters that JSON needs for one byte, as in `\u0000`.
