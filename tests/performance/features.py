@@ -2,10 +2,12 @@
 
     MINIKAFKA_BIN=target/release/minikafka target/e2e-venv/bin/python tests/performance/features.py
 
-Each row has the CPU time per item, and its ratio to the peer and to --baseline in alternating runs. The peer of a
-command is kcat, and that of a broker is Apache Kafka. `growth` is the wall time of the large input as a multiple
-of the small one's. All rows go to standard error, and the short table of the performance page to standard output.
-Needs Linux, kcat, Java 25, Maven and an idle machine. The data is below TMPDIR.
+An item is a record, or a partition in the rows that describe partitions. Each row has the CPU time per item, and its
+ratio to a peer and to --baseline in alternating runs. The peer of a command is kcat, and that of a broker is Apache
+Kafka. `growth` is the wall time of the large input as a multiple of the small one's, so 10 is linear.
+
+The rows go to standard error. A complete run also prints the performance page's section. Needs Linux, kcat and an
+idle machine, and Java 25 and Maven for Kafka. The data is below TMPDIR.
 """
 
 import argparse
@@ -66,7 +68,7 @@ def with_headers(number: int) -> str:
 # The line of each kind of input, by its number and the number of lines.
 INPUTS: dict[str, Callable[[int, int], str]] = {
     "orders": lambda n, _: order(n),
-    "keyed": lambda n, lines: f"k{n % (lines // 10)}|{order(n)}",
+    "keyed": lambda n, lines: f"k{random.randrange(lines // 10)}|{order(n)}",
     "json": lambda n, _: json.dumps({"key": f"k{n}", "value": order(n)}),
     "headers": lambda n, _: with_headers(n),
     "random": lambda *_: base64.b64encode(random.randbytes(7500)).decode(),
@@ -137,17 +139,22 @@ class Row:
     # Whether the CPU time is that of the cluster, and not of the command.
     counts_cluster: bool = False
     runs_on_kafka: bool = False
+    # Whether the items are records, all of which the topic must have received in the end.
+    has_records: bool = True
     is_published: bool = False
 
 
 def compact(run: Run) -> None:
-    """Turns compaction on, and waits until the closed segments have shrunk to a fifth of the input."""
+    """Turns compaction on, and waits until the closed segments have shrunk to an eighth of the input.
+
+    One record in ten survives.
+    """
     run.shell("$M configs set $T cleanup.policy=compact")
     deadline = time.monotonic() + 120
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError):
             closed = sorted(run.side.logs.glob(f"{run.topic}-0/*.log"))[:-1]
-            if 0 < sum(it.stat().st_size for it in closed) < run.file.stat().st_size / 5:
+            if 0 < sum(it.stat().st_size for it in closed) < run.file.stat().st_size / 8:
                 return
         time.sleep(0.005)
     raise TimeoutError(f"{run.topic} is not compacted")
@@ -182,17 +189,31 @@ def start_test_cluster(run: Run) -> None:
 
 
 PRODUCE, KCAT_PRODUCE = "$M produce $T <$IN", "kcat -P -b $B -t $T -l $IN"
-CONSUME, KCAT_CONSUME = "$M consume $T --from beginning --exit-eof", "kcat -C -b $B -t $T -e -q"
+CONSUME = "$M consume $T --from beginning --exit-eof"
+# By default, kcat waits half a second for the end of each partition.
+KCAT_CONSUME = "kcat -C -b $B -t $T -e -q -X fetch.wait.max.ms=10"
 
 
 def tool(name: str, words: str) -> str:
     return f"exec -a {name}.sh $M {words}"
 
 
+END_OFFSETS = tool("kafka-get-offsets", "--bootstrap-server $B --topic $T")
+
+
 def record_rows() -> Iterator[Row]:
     """The commands that write and read records. An item is a record."""
     yield Row("produce", PRODUCE, KCAT_PRODUCE, is_published=True)
     yield Row("produce, 10 kB random", PRODUCE, KCAT_PRODUCE, "random", share=0.02, is_published=True)
+    large_batches = f"{PRODUCE} -X batch.size=1000000"
+    yield Row(
+        "produce, 10 kB random, kcat's batch.size",
+        large_batches,
+        KCAT_PRODUCE,
+        "random",
+        share=0.02,
+        is_published=True,
+    )
     keyed = f"{PRODUCE} -K '|'", f"{KCAT_PRODUCE} -K '|'", "keyed"
     yield Row("produce, keyed", *keyed)
     yield Row("produce, 1,000 partitions", *keyed, topic_flags="--partitions 1000")
@@ -262,24 +283,25 @@ def broker_rows() -> Iterator[Row]:
         request_metadata,
         topic_flags="--partitions $N",
         share=0.003,
+        has_records=False,
         is_published=True,
     )
 
 
 def partition_rows() -> Iterator[Row]:
     """What describes or creates partitions. An item is a partition."""
-    row = functools.partial(Row, topic_flags="--partitions $N", share=0.001)
+    row = functools.partial(Row, topic_flags="--partitions $N", share=0.001, has_records=False)
     yield row("topic describe", "$M topic describe $T", "kcat -L -b $B -t $T")
     for command in ("topic describe $T -o json", "offsets $T", "explain"):
         yield row(command.replace(" $T", ""), f"$M {command}")
     yield row("kafka-topics --describe", tool("kafka-topics", "--bootstrap-server $B --describe"))
-    yield row("kafka-get-offsets", tool("kafka-get-offsets", "--bootstrap-server $B"))
+    yield row("kafka-get-offsets", END_OFFSETS)
 
     for path in ("/v1/snapshot", "/v1/topics", "/v1/topic?name=$T", "/v1/topic/diagnosis?name=$T"):
         yield row(
             f"{UI_REQUESTS} times the web UI's {path.partition('?')[0]}", call_ui(path), counts_cluster=True
         )
-    yield Row("a test helper's cluster starts and stops", start_test_cluster, share=0.0003)
+    yield Row("a test helper's cluster starts and stops", start_test_cluster, share=0.0003, has_records=False)
 
 
 class Sample(NamedTuple):
@@ -310,6 +332,8 @@ def sample(
     seconds = time.monotonic() - started
     took = Sample(cpu() - before, seconds)
 
+    if row.has_records:
+        run.shell(f"(( $({END_OFFSETS} | cut -d: -f3 | paste -sd+) == N ))")
     run.shell("$M topic delete $T")
     await_quiet(side)
     return took
@@ -370,25 +394,45 @@ def kafka_side(directory: pathlib.Path) -> Iterator[Side]:
         yield Side(BINARY.resolve(), cluster.bootstrap, directory / "1", cluster.brokers[1].process.pid)
 
 
-HEADER = """| work | CPU µs an item | peer | of its CPU | of its time | of the baseline's CPU | growth |
+HEADER = """| work | CPU µs an item | peer | CPU / peer's | time / peer's | CPU / baseline's | growth |
 |---|---|---|---|---|---|---|"""
+
+
+def print_section(published: list[str], rows: int, args: argparse.Namespace) -> None:
+    setup = machine(subprocess.check_output([BINARY, "--version"], text=True))
+    baseline = args.baseline and subprocess.check_output([args.baseline, "--version"], text=True).split()[1]
+    print("## Commands, compression, compaction and metadata\n", HEADER, *published, sep="\n")
+    print(f"""
+Medians of {args.repeat} alternating runs on one broker. A ratio below 1 favours minikafka. The input is {args.records:,} JSON
+orders of about 100 bytes; the script has the sizes of the other inputs. Rows beside Kafka count the nodes' CPU time, after a
+warm-up of {args.warmup} s each. Growth is the time as a multiple of that for a tenth of the input. The baseline is {baseline or "left out"}.
+
+`tests/performance/features.py` measured these and {rows - len(published)} more rows on {setup["at"][:10]}, with {setup["cores"]} cores of {setup["processor"]}.
+They also cover Kafka's tool names, the Rust client, the web UI and the start of a test cluster.""")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("only", nargs="*", help="run only the rows whose name contains one of these texts")
     parser.add_argument("--baseline", type=pathlib.Path, help="an earlier binary, as broker and client")
-    parser.add_argument("--records", type=int, default=1_000_000, help="the size of the large input")
-    parser.add_argument("--repeat", type=int, default=3, help="the number of pairs")
     parser.add_argument(
-        "--warmup", type=int, default=30, help="the seconds for which Kafka repeats each row first"
+        "--records", type=int, default=1_000_000, help="the size of the large input (%(default)s)"
+    )
+    parser.add_argument("--repeat", type=int, default=3, help="the runs of each side (%(default)s)")
+    parser.add_argument(
+        "--warmup",
+        type=int,
+        default=30,
+        help="the seconds for which Kafka repeats each row first (%(default)s)",
     )
     args = parser.parse_args()
 
-    rows = [*record_rows(), *partition_rows(), *broker_rows()]
-    rows = [row for row in rows if not args.only or any(text in row.name for text in args.only)]
+    if args.repeat < 1 or (args.baseline and not args.baseline.is_file()):
+        parser.error("--repeat must be at least 1, and --baseline must name a file")
+    all_rows = [*record_rows(), *partition_rows(), *broker_rows()]
+    rows = [row for row in all_rows if not args.only or any(text in row.name for text in args.only)]
     if not rows:
-        parser.error(f"no row's name contains {' or '.join(args.only)}")
+        parser.error("\n  ".join(["no row matches; the rows are:", *(row.name for row in all_rows)]))
 
     published = []
     with contextlib.ExitStack() as stack:
@@ -409,16 +453,8 @@ def main() -> None:
             if row.is_published:
                 published.append(line)
 
-    setup = machine(subprocess.check_output([BINARY, "--version"], text=True))
-    baseline = args.baseline and subprocess.check_output([args.baseline, "--version"], text=True).split()[1]
-    print("## Commands, compression, compaction and metadata\n", HEADER, *published, sep="\n")
-    print(f"""
-Medians of {args.repeat} alternating runs on one broker. A ratio below 1 favours minikafka. The input is {args.records:,} JSON
-orders of about 100 bytes; the script has the sizes of the other inputs. Rows beside Kafka count the nodes' CPU time, after a
-warm-up of {args.warmup} s each. Growth is the time as a multiple of that for a tenth of the input. The baseline is {baseline or "left out"}.
-
-`tests/performance/features.py` measured these and {len(rows) - len(published)} more rows on {setup["at"][:10]}, with {setup["cores"]} cores of {setup["processor"]}.
-They also cover Kafka's tool names, the Rust client, the web UI and the start of a test cluster.""")
+    if not args.only:
+        print_section(published, len(rows), args)
 
 
 if __name__ == "__main__":
