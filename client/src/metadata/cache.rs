@@ -73,6 +73,8 @@ pub(crate) struct MetadataCache {
     keeps_idle_topics: Once,
     /// Wakes the refresh loop.
     refresh_wanted: Notify,
+    /// Ends the backoff after a successful refresh.
+    topic_added: Notify,
     state: watch::Sender<CacheState>,
 }
 
@@ -84,6 +86,7 @@ impl MetadataCache {
             pool,
             keeps_idle_topics: Once::new(),
             refresh_wanted: Notify::new(),
+            topic_added: Notify::new(),
             state: watch::Sender::new(CacheState::default()),
         })
     }
@@ -122,6 +125,7 @@ impl MetadataCache {
         let is_new = self.topics().add(topic, interest);
         if is_new {
             self.refresh();
+            self.topic_added.notify_waiters();
         }
     }
 
@@ -234,6 +238,8 @@ impl MetadataCache {
                 warn_at = Some(Instant::now() + OUTAGE_BEFORE_WARNING);
             }
 
+            // Created before the request, so that a topic that the request lacks is not missed.
+            let topic_added = self.topic_added.notified();
             let requested = Instant::now();
             let result = self.request().await;
             let pause = backoff.pause(failures);
@@ -266,7 +272,8 @@ impl MetadataCache {
                     }
                 }
             });
-            tokio::time::sleep(pause).await;
+            // As in the Java client, the first lookup of a topic does not wait for the backoff.
+            select! { () = topic_added, if failures == 0 => {}, () = tokio::time::sleep(pause) => {} }
         }
     }
 

@@ -46,6 +46,15 @@ async fn records_are_stored_in_order_and_get_their_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_topic_does_not_wait_for_the_backoff_of_the_last_refresh() {
+    let broker = Scripted::start(1).await;
+    let client = broker.client(&[("retry.backoff.ms", "20000"), ("retry.backoff.max.ms", "20000")]);
+    client.connect().await.expect("connected");
+    let queued = tokio::time::timeout(Duration::from_secs(10), send(&client.producer(), "a")).await;
+    queued.expect("before the backoff ends").await.expect("stored");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_custom_partitioner_decides_and_its_mistakes_cost_no_buffer_memory() {
     let broker = Scripted::start(3).await;
     let builder = Client::builder().bootstrap(broker.address()).partitioner(|record, _| {
