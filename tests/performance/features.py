@@ -111,7 +111,7 @@ class Run:
             "B": self.side.bootstrap,
             "MINIKAFKA_BOOTSTRAP": self.side.bootstrap,
             "T": self.topic,
-            "LOGS": self.side.logs / f"{self.topic}-?/*.log",
+            "LOGS": self.side.logs / f"{self.topic}-?/0*.log",
             "IN": self.file,
             "N": self.items,
         }
@@ -153,11 +153,11 @@ def compact(run: Run) -> None:
     deadline = time.monotonic() + 120
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError):
-            closed = sorted(run.side.logs.glob(f"{run.topic}-0/*.log"))[:-1]
+            closed = sorted(run.side.logs.glob(f"{run.topic}-0/0*.log"))[:-1]
             if 0 < sum(it.stat().st_size for it in closed) < run.file.stat().st_size / 8:
                 return
         time.sleep(0.005)
-    raise TimeoutError(f"{run.topic} is not compacted")
+    raise TimeoutError(f"{run.topic} in {run.side.logs} is not compacted")
 
 
 def request_metadata(run: Run) -> None:
