@@ -228,7 +228,10 @@ impl MetadataLoader {
             }
 
             self.diagnostics.metrics.record_controller_contact(self.clock.mono());
-            if let Err(interrupted) = self.handle_chunk(chunk, &mut snapshot, &connection).await {
+            self.diagnostics.metrics.set_applying_metadata(true);
+            let handled = self.handle_chunk(chunk, &mut snapshot, &connection).await;
+            self.diagnostics.metrics.set_applying_metadata(false);
+            if let Err(interrupted) = handled {
                 return interrupted;
             }
         }

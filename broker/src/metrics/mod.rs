@@ -7,7 +7,7 @@ mod requests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use minikafka_log_manager::LogEvent;
@@ -58,6 +58,8 @@ pub(crate) struct BrokerMetrics {
     pub(crate) metadata_time: AtomicI64,
     /// The [`Mono`] time of the last message on the metadata stream, or 0 before the first.
     controller_contact: AtomicU64,
+    /// Whether that message is still being handled. Creating the logs of many partitions takes seconds.
+    is_applying_metadata: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -154,6 +156,14 @@ impl BrokerMetrics {
     /// Records a message on the metadata stream.
     pub(crate) fn record_controller_contact(&self, now: Mono) {
         self.controller_contact.store(now.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_applying_metadata(&self, is_applying: bool) {
+        self.is_applying_metadata.store(is_applying, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_applying_metadata(&self) -> bool {
+        self.is_applying_metadata.load(Ordering::Relaxed)
     }
 
     /// Returns the time since the last message on the metadata stream, or `None` before the first.

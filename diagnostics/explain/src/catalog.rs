@@ -245,10 +245,10 @@ catalog! {
     MetadataStale = "metadata_stale" in Nodes for Cause::MetadataStale {
         summary: "A broker receives no metadata",
         effect: "It misses elections and new topics.",
-        fix: "Restore the network between the broker and the controllers.",
+        fix: "Restore the network between the broker and the controllers, or wait if it is applying a change.",
         zh: "broker 收不到元数据",
         zh_effect: "它得不到选举和新主题的消息。",
-        zh_fix: "恢复该 broker 与控制器之间的网络。",
+        zh_fix: "恢复该 broker 与控制器之间的网络；如果它正在应用变更，请等待。",
     }
     OffsetsTopicMissing = "offsets_topic_missing" in Nodes for Cause::OffsetsTopicMissing {
         summary: "The offsets topic cannot be created",

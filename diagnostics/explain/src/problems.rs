@@ -359,6 +359,9 @@ impl ClusterView<'_> {
 
     pub(crate) fn metadata_problem(&self, id: BrokerId) -> Option<Problem> {
         let ms = self.stale_metadata_ms(id)?;
-        Some(Problem::on_broker(id, Cause::MetadataStale, Condition::NoMetadata { ms }))
+        let is_applying = self.brokers.get(&id)?.is_applying_metadata;
+        let condition =
+            if is_applying { Condition::ApplyingMetadata { ms } } else { Condition::NoMetadata { ms } };
+        Some(Problem::on_broker(id, Cause::MetadataStale, condition))
     }
 }

@@ -122,6 +122,10 @@ pub(crate) enum Condition {
     NoMetadata {
         ms: u64,
     },
+    /// The broker reads no metadata because it is still applying the last change.
+    ApplyingMetadata {
+        ms: u64,
+    },
     /// The broker has the only eligible replicas of these partitions, and they are damaged.
     OnlyReplicasDamaged {
         partitions: Vec<String>,

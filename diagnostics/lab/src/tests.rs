@@ -74,6 +74,7 @@ pub(crate) fn broker_condition(id: i32, change: impl Fn(&mut BrokerDiagnostics))
     let mut broker = BrokerDiagnostics {
         id: BrokerId(id),
         fenced: false,
+        is_applying_metadata: false,
         controller_silence_ms: Some(0),
         metadata_offset: None,
         partition: None,

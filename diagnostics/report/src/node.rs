@@ -97,6 +97,9 @@ pub struct BrokerDiagnostics {
     pub fenced: bool,
     /// Time since the last response from a controller.
     pub controller_silence_ms: Option<u64>,
+    /// Whether it is applying that response, and reads no other until it is done.
+    #[serde(default)]
+    pub is_applying_metadata: bool,
     /// The last metadata offset applied.
     pub metadata_offset: Option<MetadataOffset>,
     /// The queried partition in the broker's metadata.

@@ -10,7 +10,8 @@ from findings import explain, problems
 from previous_release import PREVIOUS
 from runner import minikafka, run_program
 
-FAULTS = {"minikafka.lab.faults.enable": "true"}
+# Reading creates the offsets topic. On a slow disk, `explain` would report the creation of 50 partitions first.
+FAULTS = {"minikafka.lab.faults.enable": "true", "offsets.topic.num.partitions": 1}
 CLEAN = "The election was clean, so no write with acks=all among them was acknowledged."
 
 pytestmark = pytest.mark.short_timers

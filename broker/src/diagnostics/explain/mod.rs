@@ -205,6 +205,7 @@ impl Explainer {
             id: self.id,
             fenced: image.broker(self.id).is_none_or(|own| own.fenced),
             controller_silence_ms: self.diagnostics.metrics.controller_silence(now).map(ms),
+            is_applying_metadata: self.diagnostics.metrics.is_applying_metadata(),
             metadata_offset: image.offset(),
             partition,
             replica,

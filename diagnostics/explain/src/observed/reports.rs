@@ -135,6 +135,7 @@ impl Assessment<'_> {
         BrokerDiagnostics {
             id,
             fenced: false,
+            is_applying_metadata: false,
             controller_silence_ms: None,
             metadata_offset: None,
             partition: metadata,

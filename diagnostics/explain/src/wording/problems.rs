@@ -123,6 +123,12 @@ impl Wording for Problem {
                 node = node,
                 time = Elapsed(*ms),
             ),
+            Condition::ApplyingMetadata { ms } => text!(
+                "{node} has been applying a metadata change for {time}, as when it creates many logs.",
+                "{node} 应用一项元数据变更已有 {time}，例如在创建大量日志时。",
+                node = node,
+                time = Elapsed(*ms),
+            ),
             Condition::OnlyReplicasDamaged { partitions } => text!(
                 "{node} has the only eligible replica of {partitions}, which is damaged or incomplete (see \"A blocked \
                  repair\" in docs/operating/damage.md).",

@@ -92,6 +92,7 @@ impl Cluster {
             service: Default::default(),
             id: BrokerId(id),
             fenced: false,
+            is_applying_metadata: false,
             controller_silence_ms: Some(20),
             metadata_offset: Some(MetadataOffset(50)),
             partition: None,

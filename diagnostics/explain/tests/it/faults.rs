@@ -244,6 +244,13 @@ fn stale_metadata_matters_only_after_a_change() {
 }
 
 #[test]
+fn a_broker_that_is_applying_metadata_is_not_said_to_receive_none() {
+    let mut cluster = with(Fault::MetadataLost, LEADER);
+    cluster.brokers[LEADER].is_applying_metadata = true;
+    has(cluster.diagnose().text().english(), &["Broker 1 has been applying a metadata change for"]);
+}
+
+#[test]
 fn the_deadline_is_blamed_only_if_it_is_the_problem() {
     for (fault, broker, timeout_ms, cause) in [
         (Fault::SlowDisk, LEADER, 200, Cause::DeadlineTooShort),

@@ -17,6 +17,7 @@ impl Broker {
         BrokerDiagnostics {
             id: self.id,
             fenced: self.image.broker(self.id).is_none_or(|it| it.fenced),
+            is_applying_metadata: false,
             controller_silence_ms: self.link.last_metadata.map(|at| self.ms_since(at)),
             metadata_offset: self.image.offset(),
             partition,
