@@ -70,6 +70,8 @@ pub(crate) struct Feeder<'a> {
     pub(crate) unknown: Cell<u32>,
     /// What happened to the last feed that was not acknowledged.
     pub(crate) last_refusal: RefCell<Option<String>>,
+    /// The longest that the brokers have taken to acknowledge input since this was last reset.
+    pub(crate) slowest_write: Cell<Duration>,
     /// Locked while a round is being fed.
     feeding: Mutex<()>,
     /// Cancels the feeds of `--feed` that still wait for a response.
@@ -86,6 +88,7 @@ impl<'a> Feeder<'a> {
             reading_since: Cell::default(),
             unknown: Cell::default(),
             last_refusal: RefCell::default(),
+            slowest_write: Cell::default(),
             feeding: Mutex::default(),
             abandoned: Notify::new(),
         }
@@ -250,6 +253,7 @@ impl<'a> Feeder<'a> {
     }
 
     async fn write(&self, inputs: &[Input]) -> Result<(), Error> {
+        let started = Instant::now();
         let mut deliveries = Vec::new();
         for input in inputs {
             deliveries.push(self.producer.send(self.record(input)).await.map_err(Error::own_write)?);
@@ -261,6 +265,7 @@ impl<'a> Feeder<'a> {
                 self.context.records_mut().acknowledged(input.number, stored.partition.0, offset);
             }
         }
+        self.slowest_write.update(|it| it.max(started.elapsed()));
         Ok(())
     }
 

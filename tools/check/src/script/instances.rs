@@ -23,12 +23,17 @@ use crate::wait::wait_within;
 ///
 /// 1. They are in a queue that is full only briefly after a burst.
 /// 2. They are in a buffer that fills some time after the burst.
-/// 3. A poll returns them after the signal has arrived.
-const BEFORE_SIGTERM: [(Input, Duration); 3] = [
+/// 3. A poll returns them after the signal has arrived. The further streams run only while each has had a gap.
+const BEFORE_SIGTERM: [(Input, Duration); 5] = [
     (Input::Burst, Duration::from_millis(30)),
     (Input::Burst, Duration::from_millis(350)),
     (Input::Stream, Duration::from_millis(100)),
+    (Input::Stream, Duration::from_millis(100)),
+    (Input::Stream, Duration::from_millis(100)),
 ];
+/// On a busy machine a write may take longer than this. The gap that it leaves in a stream may outlast the usual
+/// poll timeout of 100 ms, so that the last poll returns nothing.
+const STREAM_GAP: Duration = Duration::from_millis(80);
 const MAX_BURST: u32 = 300;
 
 #[derive(PartialEq)]
@@ -105,6 +110,7 @@ impl Trial<'_> {
             if input == Input::Stream {
                 // The feeder speeds up only after its current pause, which may be longer than `delay`.
                 let before = self.context.next_number();
+                self.feeder.slowest_write.take();
                 self.feeder.flow.set(Flow::Fast);
                 wait_within(REACTION, async || self.context.next_number() > before).await;
             } else if self.options.feed.is_some() {
@@ -128,8 +134,12 @@ impl Trial<'_> {
             if !has_stopped {
                 return Ok(());
             }
+            let was_last = input == Input::Stream && self.feeder.slowest_write.get() < STREAM_GAP;
             self.wait_for_output(self.context.next_number()).await?;
             self.idle().await;
+            if was_last {
+                break;
+            }
         }
         Ok(())
     }
