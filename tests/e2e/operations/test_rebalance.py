@@ -11,11 +11,12 @@ import kafka_tools
 import pytest
 from clients import BROKER, TOPIC, ask, configure, produce_all, read_all, reassign
 from cluster import BINARY, HTTP_ACCESS, Cluster, eventually
-from config_support import covers, restart, small_cluster
+from config_support import covers, launch, restart, small_cluster
 from error_codes import ErrorCode
 from maintenance import stock_clients
 from runner import minikafka
 
+BAD_USAGE = 2
 NOT_FOUND = 3
 REFUSED = 6
 BACKLOG = [bytes(10_000)] * 200
@@ -116,8 +117,10 @@ def test_a_cordoned_broker_gets_no_new_replicas(c: Cluster) -> None:
     for override, expected in (("", False), (None, True)):
         assert configure(c.brokers[4], BROKER, "4", cordoned_log_dirs=override)[0] == 0
         assert is_cordoned(c, 4) == expected
-    restart(c.brokers[4], {"cordoned.log.dirs": "/elsewhere"})
+    launch(c.brokers[4], {"cordoned.log.dirs": "/elsewhere"})
+    assert c.brokers[4].gone() == BAD_USAGE
     assert "/elsewhere is not in log.dirs" in c.brokers[4].log()
+    restart(c.brokers[4], {})
     run(c, f"{create} wide --replication-factor 4")
 
 
