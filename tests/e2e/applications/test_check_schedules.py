@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
-from check_apps import APP, EXAMPLES, HTTP, PORT, ROWS, SERVICE, STATE, TOPICS, check, values_in
+from check_apps import APP, EXAMPLES, HTTP, PORT, ROWS, SERVICE, SINK, STATE, TOPICS, check, values_in
 from runner import minikafka
 
 PYTHON = EXAMPLES / "python"
@@ -215,3 +215,29 @@ def test_a_later_kill_neither_cures_one_stuck_partition_nor_appears_in_the_repor
     assert (code, runs(report)) == (1, {"commit-failed:group=billing": "broken"}), report
     run = report["scenarios"][1]
     assert run["stuck"] and "kill-before-commit" not in run["repeat"], run
+
+
+STALL_BROKERS_ON_SIGTERM = """
+import contextlib, pathlib, signal
+
+def stall_brokers(*_):
+    own = bytes(pathlib.Path(os.environ["MINIKAFKA_CHECK_DIR"]).with_name("cluster") / "config" / "broker-")
+    brokers = []
+    for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            brokers += [int(path.parent.name)] if own in path.read_bytes() else []
+    for sent in (signal.SIGSTOP, signal.SIGCONT):
+        for pid in brokers:
+            os.kill(pid, sent)
+        time.sleep(1)
+    os._exit(0)
+
+signal.signal(signal.SIGTERM, stall_brokers)
+servers ="""
+
+
+@pytest.mark.slow
+def test_the_last_sigterm_is_repeated_twice_if_the_input_stalls_each_time(tmp_path):
+    app = example(tmp_path, "correct/sink.py", "servers =", STALL_BROKERS_ON_SIGTERM)
+    code, report = check(tmp_path, *SINK, "--schedule=sigterm", *app, *ROWS)
+    assert (code, report["scenarios"][1]["restarts"]) == (0, 5), report
