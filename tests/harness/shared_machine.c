@@ -9,6 +9,7 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -88,6 +89,12 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
 int cnd_timedwait(cnd_t *condition, mtx_t *mutex, const struct timespec *deadline) {
     struct timespec real = {deadline->tv_sec - state->wall_offset_seconds, deadline->tv_nsec};
     return NEXT(cnd_timedwait)(condition, mutex, &real);
+}
+
+// Python's timeouts use this, unless it was built with sem_clockwait.
+int sem_timedwait(sem_t *semaphore, const struct timespec *deadline) {
+    struct timespec real = {deadline->tv_sec - state->wall_offset_seconds, deadline->tv_nsec};
+    return NEXT(sem_timedwait)(semaphore, &real);
 }
 
 // The disk. Reads go on, as they do from the page cache.
