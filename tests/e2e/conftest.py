@@ -4,6 +4,7 @@ import itertools, os
 import pytest
 
 import cluster as lab
+from previous_release import PREVIOUS
 
 names = itertools.count(1)
 
@@ -29,6 +30,17 @@ def c(timers):
     """Three new controllers and brokers with the test's `timers`."""
     with lab.Cluster(timers=timers) as running:
         yield running
+
+
+@pytest.fixture
+def previous(request):
+    """The binary of the previous release."""
+    # The gate and the shards do not build it, so there a test would pass only where an earlier run has left it.
+    marks = {mark.name for mark in request.node.iter_markers()}
+    assert {"slow", "upgrade"} <= marks, "mark a test that runs the previous release as `slow` and `upgrade`"
+    if not PREVIOUS.binary.exists():
+        pytest.skip(PREVIOUS.why_missing)
+    return PREVIOUS.binary
 
 
 @pytest.fixture

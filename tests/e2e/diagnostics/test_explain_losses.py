@@ -7,7 +7,6 @@ import clients
 import pytest
 from cluster import Cluster, eventually
 from findings import explain, problems
-from previous_release import PREVIOUS
 from runner import minikafka, run_program
 
 # Reading creates the offsets topic. On a slow disk, `explain` would report the creation of 50 partitions first.
@@ -172,10 +171,8 @@ def test_a_pasted_timeout_is_confirmed_by_a_recent_failover(timers):
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-def test_a_loss_is_told_in_a_cluster_of_two_releases(timers):
-    if not PREVIOUS.binary.exists():
-        pytest.skip(PREVIOUS.why_missing)
-    with Cluster("--controllers=1", config=FAULTS, timers=timers, binary=PREVIOUS.binary) as c:
+def test_a_loss_is_told_in_a_cluster_of_two_releases(previous, timers):
+    with Cluster("--controllers=1", config=FAULTS, timers=timers, binary=previous) as c:
         lose_a_tail(c)
         start(c, 1)
 
@@ -184,5 +181,5 @@ def test_a_loss_is_told_in_a_cluster_of_two_releases(timers):
             text = ask(c, "t", at=at)
             assert at == 2 or "truncated offsets 3 to 5" in text, text
             assert CLEAN not in text
-        old = run_program(PREVIOUS.binary, "explain", "t", "-b", c.brokers[1].kafka).stdout
+        old = run_program(previous, "explain", "t", "-b", c.brokers[1].kafka).stdout
         assert "truncated offsets 3 to 5" in old, old

@@ -8,7 +8,6 @@ from cluster import Cluster
 from config_support import now
 from confluent_kafka import Producer
 from lab_client import Lab
-from previous_release import PREVIOUS
 from runner import minikafka
 from stalled_writes import cluster_without_expiry, move
 from waiting import eventually
@@ -136,14 +135,11 @@ def test_an_injected_error_is_a_refusal():
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-def test_a_trace_crosses_releases_in_both_directions():
-    if not PREVIOUS.binary.exists():
-        pytest.skip(PREVIOUS.why_missing)
-
+def test_a_trace_crosses_releases_in_both_directions(previous):
     with Cluster("--brokers=2", "--controllers=1") as c:
         old, new = c.brokers[1], c.brokers[2]
         old.stop()
-        old.start(PREVIOUS.binary)
+        old.start(previous)
         old.ready()
         c.create("led-by-old", [[1, 2]])
         c.create("led-by-new", [[2, 1]])

@@ -36,13 +36,6 @@ CONFIG = {
 UNFINALIZED = CONFIG | {"minikafka.auto.finalize.enable": "false"}
 
 
-@pytest.fixture
-def previous():
-    if not PREVIOUS.binary.exists():
-        pytest.skip(PREVIOUS.why_missing)
-    return PREVIOUS.binary
-
-
 def versions(c):
     return minikafka("cluster info -o json", bootstrap=c.bootstrap).json()["versions"]
 

@@ -5,7 +5,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cluster import BINARY, Cluster, eventually
-from previous_release import PREVIOUS
 from runner import minikafka
 from stalled_writes import log_end
 
@@ -62,9 +61,9 @@ def test_a_waiting_write_that_a_lower_minimum_commits_may_be_stored():
         assert "NOT_ENOUGH_REPLICAS_AFTER_APPEND" in printed and "may be stored" in printed, printed
 
 
-def test_the_previous_release_skips_the_requirement():
-    if not PREVIOUS.binary.exists():
-        pytest.skip(PREVIOUS.why_missing)
-    with Cluster(*LAYOUT, timers=TIMERS, binary=PREVIOUS.binary) as c:
+@pytest.mark.slow
+@pytest.mark.upgrade
+def test_the_previous_release_skips_the_requirement(previous):
+    with Cluster(*LAYOUT, timers=TIMERS, binary=previous) as c:
         printed, _ = start_producer(c).communicate("second\n", timeout=60)
         assert "2 records delivered" in printed, printed

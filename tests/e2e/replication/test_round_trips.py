@@ -11,7 +11,6 @@ from config_support import Log, covers, restart, small_cluster, wait
 from fetch_gate import FetchGate
 from metrics import Metrics
 from node_memory import anonymous_bytes
-from previous_release import PREVIOUS
 
 MIB = 1 << 20
 RESPONSE, PARTITION = "replica.fetch.response.max.bytes", "replica.fetch.max.bytes"
@@ -150,11 +149,10 @@ def test_an_acknowledgement_does_not_wait_for_the_next_response():
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-@pytest.mark.skipif(not PREVIOUS.binary.exists(), reason=PREVIOUS.why_missing)
 @pytest.mark.parametrize("old", [1, 2], ids=["previous leader", "previous follower"])
-def test_a_follower_copies_from_a_leader_of_the_previous_release_and_the_reverse(old):
+def test_a_follower_copies_from_a_leader_of_the_previous_release_and_the_reverse(previous, old):
     config = {RESPONSE: 40 * MIB, PARTITION: 9 * MIB}
-    with Cluster("--brokers=2", "--controllers=1", config=config, binary=PREVIOUS.binary) as c:
+    with Cluster("--brokers=2", "--controllers=1", config=config, binary=previous) as c:
         new = c.brokers[3 - old]
         new.stop()
         new.start(BINARY)
