@@ -107,6 +107,8 @@ def test_following_replaces_the_records_that_an_unclean_election_drops(browser, 
         c.create(topic, [[1, 2]], min_insync_replicas=1, unclean_leader_election_enable="true")
         write(c, topic, [{"value": "kept"}])
         lab.act("stop", 2)
+        # The action only sends SIGTERM, and a broker goes on fetching during its controlled shutdown.
+        c.brokers[2].gone()
         write(c, topic, [{"value": "lost"}] * 2)
         with web.visit(browser, lab.url, tolerate=REJECTED) as page:
             follow(page, topic)
