@@ -82,6 +82,10 @@ def test_kraft_stops_two_of_three_combined_nodes(tmp_path):
         create(c)
         for node in (3, 2):
             c.brokers[node].stop()
+        assert_write(c, "t", "isr_too_small", "NOT_ENOUGH_REPLICAS")
+
+        # If node 1 is the active controller, it answers as such for another 1.5 fetch timeouts.
+        await_first(c.bootstrap, "", "problem no_quorum")
         assert_write(c, "t", "isr_too_small", "NOT_ENOUGH_REPLICAS", "cannot expand without a majority")
 
 
