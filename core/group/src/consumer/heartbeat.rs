@@ -8,6 +8,8 @@
 //! | -2 (`STATIC_LEAVE`) | Is static and restarts. Its partitions are kept until its session expires |
 //!
 //! Both sides leave out what has not changed: most fields of the request, and the response's assignment.
+//! Unlike Kafka, the coordinator repeats an assignment until the member acknowledges it. After a timeout,
+//! librdkafka sends the same request again, so nothing shows that it has missed a response.
 
 use minikafka_model::config::GroupKey;
 use minikafka_model::group::RebalanceCause;
@@ -111,7 +113,7 @@ fn has_subscription(request: &Request) -> bool {
 }
 
 /// Whether the request has all the fields that a heartbeat may omit. A client sends them when it joins and
-/// after an error, when it may have missed an assignment.
+/// after most errors, when it may have missed an assignment.
 fn is_full_request(request: &Request) -> bool {
     request.rebalance_timeout_ms != TIMEOUT_UNCHANGED
         && request.topic_partitions.is_some()
@@ -250,7 +252,12 @@ impl ConsumerGroup {
 
         let member = identify(&mut self.members, id, None)?;
         member.renew(op);
-        let assignment = if assignment_changed || may_lack_assignment {
+        if assignment_changed {
+            member.has_acknowledged = false;
+        } else if let Some(owned) = &owned {
+            member.has_acknowledged = owned.iter().eq(member.progress.assigned.keys());
+        }
+        let assignment = if !member.has_acknowledged || may_lack_assignment {
             Some(Assignment { topic_partitions: by_id(member.progress.assigned.keys()) })
         } else {
             None

@@ -132,7 +132,7 @@ impl Progress {
     }
 }
 
-/// A member of a consumer group: the three stored parts, and its timeouts, which are only in memory.
+/// A member of a consumer group: the three stored parts, and what is only in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) metadata: MemberMetadata,
@@ -142,6 +142,8 @@ pub(crate) struct Member {
     pub(crate) session: Session,
     /// When the member must have revoked its partitions, or a classic member must have joined or synced.
     pub(crate) deadline: Option<Mono>,
+    /// Whether the member has reported that it owns exactly its assigned partitions, since they last changed.
+    pub(crate) has_acknowledged: bool,
 }
 
 impl Instance for Member {

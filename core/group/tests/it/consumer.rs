@@ -25,14 +25,31 @@ fn by_regex(regex: &str) -> Beat {
 fn a_partition_moves_only_after_its_owner_has_revoked_it() {
     let mut f = revoking();
     f.fail_over();
-    assert_eq!(f.beat(owning("a", 2, &[0, 1, 2, 3])), Ok((2, None)));
-    assert_eq!(f.beat(beat("b", 3)), Ok((3, None)));
+    assert_eq!(f.beat(owning("a", 2, &[0, 1, 2, 3])), Ok((2, Some(vec![0, 1, 2]))));
+    assert_eq!(f.beat(owning("b", 3, &[])), Ok((3, None)));
     assert_eq!(f.waits(), [(WaitKind::Revocation, "a".into(), 30_000)]);
     assert_eq!(f.beat(owning("a", 2, &[0, 1, 2])), Ok((3, None)));
     assert_eq!(f.beat(beat("b", 3)), Ok((3, Some(vec![3, 4, 5]))));
     let end = f.log.end;
     assert_eq!(f.beat(beat("a", 3)), Ok((3, None)));
     assert_eq!((f.status().state, f.log.end), (GroupState::Stable, end));
+}
+
+#[test]
+fn an_assignment_is_repeated_until_the_member_acknowledges_it() {
+    let mut f = revoking();
+    assert_eq!(f.beat(beat("a", 2)), Ok((2, Some(vec![0, 1, 2]))));
+    assert_eq!(f.beat(owning("a", 2, &[0, 1, 2])), Ok((3, None)));
+
+    // The epoch of `b` stays, so it does not show whether `b` has got a response.
+    let assigned = Ok((3, Some(vec![3, 4, 5])));
+    assert_eq!(f.beat(beat("b", 3)), assigned);
+    assert_eq!(f.beat(beat("b", 3)), assigned);
+    f.fail_over();
+    assert_eq!(f.beat(beat("b", 3)), assigned);
+    assert_eq!(f.beat(owning("b", 3, &[3])), assigned);
+    assert_eq!(f.beat(owning("b", 3, &[3, 4, 5])), Ok((3, None)));
+    assert_eq!(f.beat(beat("b", 3)), Ok((3, None)));
 }
 
 #[test]
@@ -85,7 +102,7 @@ fn assignments_follow_the_topics_at_the_assignment_interval() {
     let mut f = Fixture::new(&[("group.consumer.assignment.interval.ms", "1000")]);
     f.beat(first_beat("a")).unwrap();
     f.add_partition(TOPIC, 6);
-    assert_eq!((f.beat(beat("a", 2)), f.status().state), (Ok((2, None)), GroupState::Assigning));
+    assert_eq!((f.beat(owning("a", 2, &ALL)), f.status().state), (Ok((2, None)), GroupState::Assigning));
     f.advance(1);
     assert_eq!(f.beat(beat("a", 2)), Ok((3, Some((0..7).collect()))));
     f.apply(Record::RemoveTopic { id: TopicId(TOPIC) });
@@ -98,10 +115,13 @@ fn a_regex_matches_entire_names_including_later_topics() {
     let mut f = Fixture::new(&[]);
     assert_eq!(f.beat(by_regex(r"(?i)T|\Qlog.\E\d*7")), Ok((2, Some(ALL.into()))));
     (0..300).for_each(|n| f.create_topic(&format!("log.{n}"), Uuid(1000 + n), 1));
-    assert_eq!(f.beat(beat("a", 2)), Ok((2, None)), "matching continues in the background");
-    assert_eq!(f.beat(beat("a", 2)).unwrap().1.unwrap().len(), 36);
+    assert_eq!(f.beat(owning("a", 2, &ALL)), Ok((2, None)), "matching continues in the background");
+    let assigned = f.beat(beat("a", 2)).unwrap().1;
+    assert_eq!(assigned.as_ref().unwrap().len(), 36);
     f.fail_over();
-    assert_eq!([(); 2].map(|()| f.beat(beat("a", 3))), [Ok((3, None)), Ok((3, None))]);
+    for _ in 0..2 {
+        assert_eq!(f.beat(beat("a", 3)), Ok((3, assigned.clone())));
+    }
 }
 
 #[test]

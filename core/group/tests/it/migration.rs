@@ -7,7 +7,7 @@ use minikafka_wire::consumer_protocol::Assignment;
 use minikafka_wire::embedded;
 
 use crate::fixture::Fixture;
-use crate::requests::{ALL, assignment, beat, first_beat, join};
+use crate::requests::{ALL, assignment, beat, first_beat, join, owning};
 
 #[test]
 fn a_cooperative_member_lives_through_an_upgrade_and_a_downgrade() {
@@ -18,7 +18,7 @@ fn a_cooperative_member_lives_through_an_upgrade_and_a_downgrade() {
     assert_eq!(f.heartbeat(&old, 1), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(f.join(join(&old, ALL)).unwrap().generation_id, 1);
     assert_eq!(f.sync(&old, 1, &[]), Ok(assignment(&[0, 1, 2])));
-    assert_eq!(f.beat(beat("new", 2)), Ok((2, None)));
+    assert_eq!(f.beat(owning("new", 2, &[])), Ok((2, None)));
     assert_eq!(f.join(join(&old, &[0, 1, 2])).unwrap().generation_id, 2);
     assert_eq!(f.sync(&old, 2, &[]), Ok(assignment(&[0, 1, 2])));
     assert_eq!((f.beat(beat("new", 2)), f.heartbeat(&old, 2)), (Ok((2, Some(vec![3, 4, 5]))), Ok(())));

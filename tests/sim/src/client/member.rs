@@ -39,6 +39,11 @@ pub(crate) struct Member {
     epoch: i32,
     phase: Phase,
     assigned: Vec<String>,
+    /// Whether it acts like librdkafka: its KIP-848 heartbeats carry only what has changed, even after a
+    /// timeout, and it gives up on some responses that carry an assignment.
+    terse: bool,
+    /// What it owned in its last heartbeat that succeeded.
+    reported: Vec<String>,
     /// The partitions in use, and since when. Revocation lags behind `assigned`.
     pub(crate) owned: BTreeMap<String, Mono>,
 }
@@ -103,17 +108,19 @@ impl Member {
     fn consumer_heartbeat(&mut self, cx: &Context, image: &Image) -> Body {
         if self.id.is_empty() {
             self.id = format!("member-{}", cx.next_id());
+            self.terse = cx.chance(50);
         }
         self.owned.retain(|topic, _| self.assigned.contains(topic) || cx.chance(60));
         let owned = self.owned.keys().filter_map(|topic| image.topic_id(topic));
+        let has_changed = !self.owned.keys().eq(&self.reported);
+        let is_full = !self.terse || self.epoch == 0;
         Body::ConsumerHeartbeat(ConsumerGroupHeartbeatRequest {
             member_id: self.id.clone(),
             member_epoch: self.epoch,
-            rebalance_timeout_ms: TIMEOUT_MS,
-            subscribed_topic_names: Some(TOPICS.map(String::from).into()),
-            topic_partitions: Some(
-                owned.map(|id| TopicPartitions { topic_id: id.0, partitions: vec![0] }).collect(),
-            ),
+            rebalance_timeout_ms: if is_full { TIMEOUT_MS } else { -1 },
+            subscribed_topic_names: is_full.then(|| TOPICS.map(String::from).into()),
+            topic_partitions: (is_full || has_changed)
+                .then(|| owned.map(|id| TopicPartitions { topic_id: id.0, partitions: vec![0] }).collect()),
             ..Default::default()
         })
     }
@@ -137,13 +144,16 @@ impl Member {
             GroupObservation::Owned { since: self.owned.clone(), until: sent, generation: self.epoch };
         match result {
             Ok(Response::Done(())) => return Some(confirmed),
+            Ok(Response::ConsumerHeartbeat(it)) if self.terse && it.assignment.is_some() && cx.chance(30) => {
+            }
             Ok(Response::ConsumerHeartbeat(it)) if it.error_code == 0 => {
                 self.epoch = it.member_epoch;
-                let topics = it.assignment.expect("a full request gets the assignment").topic_partitions;
-                self.accept(
-                    cx,
-                    topics.iter().map(|it| image.topics()[&TopicId(it.topic_id)].name.to_string()).collect(),
-                );
+                self.reported = self.owned.keys().cloned().collect();
+                assert!(self.terse || it.assignment.is_some(), "a full request gets the assignment");
+                if let Some(assignment) = it.assignment {
+                    let name = |it: &TopicPartitions| image.topics()[&TopicId(it.topic_id)].name.to_string();
+                    self.accept(cx, assignment.topic_partitions.iter().map(name).collect());
+                }
                 return Some(confirmed);
             }
             // A consumer group refuses a member without naming it.
