@@ -102,7 +102,7 @@ fn assignments_follow_the_topics_at_the_assignment_interval() {
     let mut f = Fixture::new(&[("group.consumer.assignment.interval.ms", "1000")]);
     f.beat(first_beat("a")).unwrap();
     f.add_partition(TOPIC, 6);
-    assert_eq!((f.beat(owning("a", 2, &ALL)), f.status().state), (Ok((2, None)), GroupState::Assigning));
+    assert_eq!((f.beat(owning("a", 2, ALL)), f.status().state), (Ok((2, None)), GroupState::Assigning));
     f.advance(1);
     assert_eq!(f.beat(beat("a", 2)), Ok((3, Some((0..7).collect()))));
     f.apply(Record::RemoveTopic { id: TopicId(TOPIC) });
@@ -115,7 +115,7 @@ fn a_regex_matches_entire_names_including_later_topics() {
     let mut f = Fixture::new(&[]);
     assert_eq!(f.beat(by_regex(r"(?i)T|\Qlog.\E\d*7")), Ok((2, Some(ALL.into()))));
     (0..300).for_each(|n| f.create_topic(&format!("log.{n}"), Uuid(1000 + n), 1));
-    assert_eq!(f.beat(owning("a", 2, &ALL)), Ok((2, None)), "matching continues in the background");
+    assert_eq!(f.beat(owning("a", 2, ALL)), Ok((2, None)), "matching continues in the background");
     let assigned = f.beat(beat("a", 2)).unwrap().1;
     assert_eq!(assigned.as_ref().unwrap().len(), 36);
     f.fail_over();
