@@ -12,7 +12,7 @@ from clients import described
 from cluster import Cluster, eventually
 
 RUNS = int(os.environ.get("MINIKAFKA_MATRIX_RUNS", "1"))
-WAYS = [pytest.param("stop", marks=pytest.mark.slow), "kill", pytest.param("pause", marks=pytest.mark.slow)]
+WAYS = ["stop", "kill", "pause"]
 
 
 # Everything, and the last one ----------------------------------------------------------------------------------------------
@@ -187,6 +187,7 @@ def check_one_goes_and_three_are_needed(cell):
     assert stopped or one.gone - one.begun > SESSION - HEARTBEAT * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", range(RUNS))
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("layout", ["isolated", "combined"])

@@ -201,18 +201,16 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
     assert code == 3 and 'cannot run "./missing"' in report["scenarios"][0]["reason"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "reason"),
     [
-        pytest.param(
+        (
             "for record in records:",
             "for record in records * (1 + os.path.exists('ran')):",
             "disagree",
-            marks=pytest.mark.slow,
         ),
-        pytest.param(
-            "record.value(), record.key(),", 'b"constant",', "contains no input id", marks=pytest.mark.slow
-        ),
+        ("record.value(), record.key(),", 'b"constant",', "contains no input id"),
         (
             "if not record.error()",
             "if not record.error() and record.offset() % 4 != 3",

@@ -149,7 +149,7 @@ def test_parallel_runs_keep_their_ports_while_brokers_are_down(start):
     assert [finish(it)[:2] for it in runs] == [(0, f"t{n}\n") for n in range(5)]
 
 
-@pytest.mark.mostly_slow
+@pytest.mark.slow
 @pytest.mark.parametrize(("app", "code"), [("app.py", 0), ("mistakes/ignores_errors.py", 1)])
 def test_the_shell_example_gives_the_right_verdict(start, app, code):
     script = run_examples.EXAMPLES / "rejected_write.sh"

@@ -12,12 +12,12 @@ from runner import minikafka
 
 # For each scenario, the layouts that the gate runs.
 IN_THE_GATE = {
-    "eligible-leader": ["separate"],
-    "epoch-truncation": ["separate"],
+    "eligible-leader": [],
+    "epoch-truncation": [],
     "fetcher-threads": [],
     "follower-reads": [],
     "high-watermark": [],
-    "kill-leader": ["separate"],
+    "kill-leader": [],
     "long-link": [],
     "min-isr": ["separate"],
     "network-partition": [],
@@ -29,7 +29,7 @@ IN_THE_GATE = {
     "stalled-follower": [],
     "straggler": [],
     "unclean-election": [],
-    "watch-isr": ["combined"],
+    "watch-isr": [],
 }
 CASES = [
     pytest.param(name, layout, marks=() if layout in layouts else pytest.mark.slow)

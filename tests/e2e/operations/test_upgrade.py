@@ -39,7 +39,7 @@ RELEASES = {
 }
 ARCHIVES = {f"format-{version}": version for version in range(1, 13)} | RELEASES
 # The oldest and the newest data. The other archives are slow tests.
-IN_THE_GATE = {"format-1-killed", "format-12-killed", "release-0.7.0-stopped", "release-0.7.0-killed"}
+IN_THE_GATE = {"format-1-killed", "format-12-killed", "release-0.7.0-killed"}
 
 
 def archives(names):

@@ -91,6 +91,7 @@ def test_a_whole_response_arrives_in_each_round_trip(mib):
         assert all(0.85 * mib <= it <= mib for it in copied), copied
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_one_partition_fills_a_large_limit():
     with gated_cluster({RESPONSE: 100 * MIB, PARTITION: 10 * MIB}) as (c, gate, _):
@@ -104,6 +105,7 @@ def test_one_partition_fills_a_large_limit():
         assert statistics.median(copied) > 9.5 and max(copied) <= 10, copied
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_a_follower_that_asks_for_2_gib_and_reads_nothing_costs_little_memory():
     with gated_cluster({RESPONSE: 2**31 - 1, PARTITION: 2**31 - 1}) as (c, gate, _):
@@ -129,6 +131,7 @@ def test_a_follower_that_asks_for_2_gib_and_reads_nothing_costs_little_memory():
         eventually("the copy is complete", lambda: stored_bytes(log, 2) == stored_bytes(log, 1), 60)
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_an_acknowledgement_does_not_wait_for_the_next_response():
     with gated_cluster({RESPONSE: 20 * MIB}) as (c, gate, idle), ThreadPoolExecutor() as pool:

@@ -94,6 +94,7 @@ def expected_batches(log):
     return [(offset, "record") for offset in log.offsets] + markers + last.get(log.script[-1], [])
 
 
+@pytest.mark.mostly_slow
 @pytest.mark.parametrize("topic", LOGS)
 def test_every_fetch_starts_with_the_next_record(either, topic):
     log = either.logs[topic]

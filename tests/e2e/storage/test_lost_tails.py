@@ -109,7 +109,8 @@ def test_a_disk_that_is_mounted_again_erases_no_record(c, min_isr, how):
     assert_nothing_is_lost(c)
 
 
-@pytest.mark.parametrize("seconds", [LATE_SECONDS, pytest.param(60, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("seconds", [LATE_SECONDS, 60])
 def test_followers_that_start_late_lose_nothing_although_the_return_is_interrupted(c, seconds):
     broker = return_former_directory(c)
     controller = c.controllers[101]
