@@ -50,6 +50,7 @@ def test_a_measurement_that_is_broken_off_leaves_nothing_behind(tmp_path):
     assert not folder.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     page = tmp_path / "page.html"

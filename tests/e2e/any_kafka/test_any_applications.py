@@ -75,6 +75,7 @@ def test_settings_keep_records(c, topic):
     )
 
 
+@pytest.mark.slow
 def test_an_open_transaction_in_one_of_twelve_partitions(c, topic):
     c.create(topic, [[1]] * 12)
     client = begin_transaction(c, topic, 7)
@@ -99,6 +100,7 @@ def test_a_hanging_transaction(c, topic):
     await_first(c.bootstrap, f"{topic} --watch 0", "problem transaction_hanging", "producer 999999", remedy)
 
 
+@pytest.mark.slow
 def test_a_consumer_is_stuck(c, members, topic):
     """Ten seconds cannot tell it from one that commits rarely, and a producer may give any timestamp."""
     for name, timestamp in [(topic, now() - HOUR), (f"{topic}-new", 0)]:
@@ -110,6 +112,7 @@ def test_a_consumer_is_stuck(c, members, topic):
     await_first(c.bootstrap, topic, "note offset_not_moving", "offset 7", "lag of 13", "By its timestamp")
 
 
+@pytest.mark.slow
 def test_a_consumer_is_slow(c, members, topic):
     fill(c, topic, 500)
     client = producer(c.bootstrap)
@@ -124,6 +127,7 @@ def test_all_records_are_in_one_partition(c, members, topic):
     await_first(c.bootstrap, f"--group {topic}", "problem hot_partition", "more consumers cannot help")
 
 
+@pytest.mark.slow
 def test_endless_rebalances(c, members, topic):
     fill(c, topic, 10)
     timers = {"max_poll_interval_ms": 6000, "session_timeout_ms": 6000, "heartbeat_interval_ms": 1000}
@@ -133,6 +137,7 @@ def test_endless_rebalances(c, members, topic):
     )
 
 
+@pytest.mark.slow
 def test_a_rebalance_waits_for_a_member(c, members, topic):
     fill(c, topic, 10, partitions=2)
     members.start(topic, client_id="busy", work_ms=200_000).await_lines("read")

@@ -89,7 +89,8 @@ def test_kraft_stops_two_of_three_combined_nodes(tmp_path):
         assert_write(c, "t", "isr_too_small", "NOT_ENOUGH_REPLICAS", "cannot expand without a majority")
 
 
-@pytest.mark.parametrize("way", ["stop", slow("kill"), slow("pause")])
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["stop", "kill", "pause"])
 def test_two_of_three_brokers_are_lost(tmp_path, way):
     with AnyCluster(tmp_path, brokers=3, controllers=1) as c:
         create(c)

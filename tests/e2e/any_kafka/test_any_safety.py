@@ -125,6 +125,7 @@ def test_a_user_who_may_only_describe_one_topic_and_one_group(tmp_path):
         await_transaction("not_checked", "Deny ACL")
 
 
+@pytest.mark.slow
 def test_asking_again_and_again_without_controllers_does_not_stop_a_broker(tmp_path, monkeypatch):
     """With ZooKeeper, each request for a topic's settings would hold one of the broker's threads."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))

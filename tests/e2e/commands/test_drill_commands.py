@@ -61,6 +61,7 @@ def test_a_wait_believes_neither_a_frozen_broker_nor_a_dead_leader(c):
     assert "has no partition 7" in run(c, "wait isr t:7 --timeout 2s", code=TIMED_OUT).stderr
 
 
+@pytest.mark.slow
 def test_the_timeline_has_a_truncation(c):
     lab(c, "stop-fetching 2 3")
     for value in ("perhaps fetched\n", "lost\n"):

@@ -87,6 +87,7 @@ def test_produce_without_acks_fits_a_small_size_limit(relay, topic):
     assert pipeline(relay, script).stdout == f"{COUNT}\n"
 
 
+@pytest.mark.slow
 def test_produce_reads_no_faster_than_its_quota_allows():
     """The input takes twice the timeout, so records that were all buffered at once would expire."""
     with Cluster("--brokers=1", "--controllers=1", config={"quota.window.num": 2}) as cluster:

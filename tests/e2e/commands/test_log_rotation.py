@@ -51,6 +51,7 @@ def test_no_line_is_lost_and_two_earlier_files_are_kept(node):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.expects_panic
 @pytest.mark.expects_exit
 def test_a_panic_and_a_fatal_signal_reach_the_current_file(node):

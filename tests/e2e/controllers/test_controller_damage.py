@@ -54,6 +54,7 @@ def await_admission(node, voters):
     return own
 
 
+@pytest.mark.slow
 def test_a_sole_voter_refuses_to_start_and_its_advice_works():
     with Cluster(*SOLE) as c:
         voter, broker = c.controllers[101], c.brokers[1]

@@ -79,7 +79,8 @@ def numbers(c: Cluster) -> list[int]:
     ]
 
 
-@pytest.mark.parametrize("way", ["advice", "deletion", pytest.param("twice", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["advice", "deletion", "twice"])
 def test_no_id_or_epoch_is_used_twice(way: str, tmp_path: Path) -> None:
     with Cluster("--controllers=1", "--brokers=1") as c:
         broker = c.brokers[1]

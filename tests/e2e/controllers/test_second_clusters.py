@@ -150,7 +150,7 @@ def test_the_leader_of_a_newer_cluster_stops_nobody_but_neither_is_healthy(c):
     write(c, b"accepted")
 
 
-@pytest.mark.mostly_slow
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ["controller", "node"])
 def test_disks_that_are_mounted_again_one_by_one_are_not_overwritten(c, role):
     voters = [c.add(role, id, c.static(1, 2, 3)) for id in (1, 2, 3)]

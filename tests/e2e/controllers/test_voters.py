@@ -35,6 +35,7 @@ def stored_voters(node):
     return json.loads((node.data / "quorum-state").read_text())["voters"]
 
 
+@pytest.mark.slow
 def test_each_refusal_gives_its_reason(c):
     c.add("node", 1, c.static(1)).ready()
     second = c.add("controller", 2, c.servers(1))

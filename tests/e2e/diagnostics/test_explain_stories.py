@@ -51,6 +51,7 @@ def commit(c):
             return error.args[0].name()
 
 
+@pytest.mark.slow
 def test_two_dead_brokers_are_one_incident():
     with Cluster() as c:
         c.create("demo", [[1, 2, 3]], min_insync_replicas=2)

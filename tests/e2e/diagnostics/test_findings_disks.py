@@ -22,6 +22,7 @@ def stray_findings(c):
     return [it for it in explain(c.bootstrap)["findings"] if it["code"] == "stray_directories"]
 
 
+@pytest.mark.slow
 def test_a_stray_directory_is_shown_until_the_operator_removes_it(topic):
     with Cluster("--brokers=2", "--controllers=1") as c:
         broker = c.brokers[2]

@@ -154,12 +154,9 @@ class Pulses:
         return not self.is_overrunning() and (self.overran_at is None or self.overran_at < moment)
 
 
-@pytest.mark.mostly_slow
+@pytest.mark.slow
 @pytest.mark.no_stall
-@pytest.mark.parametrize(
-    ("starved", "seconds"),
-    [("leader", 1.5), pytest.param("controller", 1.5, marks=pytest.mark.slow), ("all", 0.8)],
-)
+@pytest.mark.parametrize(("starved", "seconds"), [("leader", 1.5), ("controller", 1.5), ("all", 0.8)])
 def test_a_late_node_is_no_outage(starved, seconds):
     with Cluster("--brokers=2", "--controllers=1", config=SINGLE_REPLICAS) as c:
         c.create("orders", [[2, 1], [1, 2]])

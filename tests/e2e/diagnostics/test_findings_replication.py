@@ -70,6 +70,7 @@ def test_a_throttled_replica_never_catches_up():
         await_no_problem(leader.kafka, "orders")
 
 
+@pytest.mark.slow
 @pytest.mark.short_timers
 def test_the_isr_flaps(timers):
     with Cluster("--brokers=2", "--controllers=1", config=SINGLE_REPLICAS, timers=timers) as c:

@@ -67,6 +67,7 @@ def test_kafka_was_recorded_for_each_event_in_each_layout():
         assert {generate(it).layout for it in seeds_of(event)} == set(LAYOUTS)
 
 
+@pytest.mark.slow
 def test_a_paused_controller_fences_only_the_broker_that_stays_silent():
     session_seconds = 6
     with small_cluster({"broker.session.timeout.ms": session_seconds * 1000}, brokers=2) as c:

@@ -238,6 +238,7 @@ def test_a_teardown_fetches_events_and_state_only_if_it_fails(tmp_path):
             assert '"topic": "kept"' in (kept / file).read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.expects_panic
 @pytest.mark.expects_exit
 def test_a_crash_fails_a_test_whose_assertions_hold(tmp_path):

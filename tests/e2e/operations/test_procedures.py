@@ -6,7 +6,6 @@ from isolation import require
 from procedure_steps import PROCEDURES
 
 IN_THE_GATE = {
-    "restore-partition-over-new-only-broker",
     "restore-broker-over-new-all-brokers",
     "recreate-all-one-stays-away-unclean",
     "lower-minimum-leader-returns",

@@ -55,6 +55,7 @@ def assert_survives_silence(c, broker):
     assert not registration(c, broker)["fenced"]
 
 
+@pytest.mark.slow
 def test_a_pause_and_a_controller_failover_fence_nobody(c):
     await_watched(c)
     c.brokers[1].pause()

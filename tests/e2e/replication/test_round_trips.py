@@ -76,9 +76,10 @@ def round_trip(gate, log):
     return stored_bytes(log, 2) - before
 
 
+@pytest.mark.slow
 @covers(RESPONSE)
 @pytest.mark.cpu_bound
-@pytest.mark.parametrize("mib", [10, pytest.param(40, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("mib", [10, 40])
 def test_a_whole_response_arrives_in_each_round_trip(mib):
     with gated_cluster({RESPONSE: mib * MIB}) as (c, gate, _):
         log = backlog(c, partitions=2 * mib, mib_each=5)

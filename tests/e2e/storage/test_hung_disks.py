@@ -123,6 +123,7 @@ def test_expensive_writes_to_a_stalled_file_leave_workers_for_others(patient):
     assert [it.result() for it in waiting] == [None] * count
 
 
+@pytest.mark.slow
 def test_a_stalled_read_delays_neither_consumers_nor_followers_of_other_topics(patient):
     c = patient
     c.brokers[3].stop()
@@ -164,6 +165,7 @@ def test_a_stalled_marker_delays_no_other_transaction(patient):
     eventually("so is this", lambda: values(c, "hung") == [b"first", b"committed"], 30)
 
 
+@pytest.mark.slow
 def test_a_slow_file_keeps_its_leader_and_starves_no_reader(c):
     with failing_calls(c.brokers[1], segment(c.brokers[1], "hung"), WRITES, "delay_enter=500ms"):
         writers = [Writer(c.brokers[1], "hung", acks=1, pause=0) for _ in range(3)]
@@ -200,6 +202,7 @@ def test_a_hung_replica_leaves_until_its_call_returns(c, broker, calls):
     assert values(c, "hung") == [b"first", b"second"]
 
 
+@pytest.mark.slow
 @pytest.mark.no_stall
 def test_a_hung_leader_passes_over_a_disk_that_was_slow_a_moment_ago(c):
     with failing_calls(c.brokers[2], segment(c.brokers[2], "other"), WRITES, "delay_enter=4s"):

@@ -250,7 +250,7 @@ def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
     assert c.brokers[2].get("/v1/state")["scrub_passes"] == 0, "a rate of 0 disables the scrub"
 
 
-@pytest.mark.mostly_slow
+@pytest.mark.slow
 @pytest.mark.parametrize("wipe", [False, True])
 def test_a_damaged_last_known_leader_hands_over_to_the_most_complete_replica(topic, wipe):
     with lab.Cluster("--controllers", "1") as c:
