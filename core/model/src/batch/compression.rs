@@ -128,6 +128,8 @@ impl CompressionType {
             #[cfg(feature = "gzip")]
             CompressionType::Gzip => {
                 let level = level.and_then(|level| u32::try_from(level).ok()).filter(|level| *level <= 9);
+                // At level 1, zlib-rs never stores a block raw, so random bytes would grow by 5%.
+                let level = level.map(|level| if level == 1 { 2 } else { level });
                 let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
                 copy(plain, flate2::write::GzEncoder::new(out, level))?.finish()
             }
@@ -216,6 +218,17 @@ mod tests {
             assert_eq!(codec.decompress(&packed, 200_000).expect("fits"), plain, "{codec}");
             let refusal = codec.decompress(&packed, 199_999).expect_err("too large");
             assert_eq!(refusal, DecompressError::TooLarge(199_999), "{codec}");
+        }
+    }
+
+    #[test]
+    #[cfg(feature = "gzip")]
+    fn no_gzip_level_grows_random_bytes_by_more_than_a_thousandth() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let plain = Vec::from_iter((0..999_000).map(|_| random.u8(..)));
+        for level in 1..=9 {
+            let packed = CompressionType::Gzip.compress_at(Some(level), &plain).expect("compressed");
+            assert!(packed.len() < 1_000_000, "level {level}: {}", packed.len());
         }
     }
 
