@@ -32,7 +32,7 @@ RUN bash packaging/docker/pack /minikafka /slim /full
 FROM ${BASE_IMAGE} AS full
 COPY --from=build /full /
 RUN echo 'kafka:x:1000:0:minikafka:/var/lib/kafka:/bin/bash' >>/etc/passwd
-ARG VERSION=0.8.0
+ARG VERSION=0.9.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
@@ -48,7 +48,7 @@ CMD ["/etc/kafka/docker/run"]
 
 FROM scratch AS slim
 COPY --from=build /slim /
-ARG VERSION=0.8.0
+ARG VERSION=0.9.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \

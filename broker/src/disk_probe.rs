@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use minikafka_log_manager::LONG_STALL;
 use minikafka_model::ControllerTime;
-use minikafka_node::{DescriptorCache, IoMonitor, spawn_named};
+use minikafka_node::{DescriptorCache, IoMonitor, OsDisk, spawn_named};
 use minikafka_storage::{Disk, OpenMode};
 
 use crate::stuck_work::StuckWork;
@@ -29,6 +29,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs one probe write at a time.
 pub(crate) struct DiskProbe {
+    disk: OsDisk,
     path: PathBuf,
     io: Arc<IoMonitor>,
     stuck_work: Arc<StuckWork>,
@@ -44,9 +45,15 @@ pub(crate) struct DiskProbe {
 }
 
 impl DiskProbe {
-    pub(crate) fn new(log_dir: &Path, io: Arc<IoMonitor>, stuck_work: Arc<StuckWork>) -> DiskProbe {
+    pub(crate) fn new(
+        disk: OsDisk,
+        log_dir: &Path,
+        io: Arc<IoMonitor>,
+        stuck_work: Arc<StuckWork>,
+    ) -> DiskProbe {
         let path = log_dir.join(PROBE_FILE);
         DiskProbe {
+            disk,
             path,
             io,
             stuck_work,
@@ -76,7 +83,7 @@ impl DiskProbe {
         }
 
         // This is the real disk, with one cached file descriptor. `io` tracks how long its operations take.
-        let disk = DescriptorCache::new(1).monitored(Arc::clone(&self.io));
+        let disk = DescriptorCache::new(self.disk.clone(), 1).monitored(Arc::clone(&self.io));
         let path = self.path.clone();
         let stuck_work = Arc::clone(&self.stuck_work);
         let thread = spawn_named("disk-probe", move || {

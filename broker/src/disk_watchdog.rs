@@ -17,7 +17,7 @@ use std::time::Duration;
 use minikafka_log_manager::{DiskHistory, IoPurpose, LONG_STALL, SlowIo, find_hangs};
 use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::{PartitionIndex, TopicPartition};
-use minikafka_node::{Clock, IoOperation, spawn_named};
+use minikafka_node::{Clock, IoOperation, OsDisk, spawn_named};
 
 use crate::disk_probe::{DiskProbe, PROBE_FILE};
 use crate::event::NodeEvent;
@@ -56,12 +56,14 @@ impl WatchdogThread {
 
 impl DiskWatchdog {
     pub(crate) fn new(
+        directory: OsDisk,
         settings: Arc<BrokerSettings>,
         replicas: Arc<ReplicaManager>,
         fetchers: Arc<ReplicaFetcherManager>,
     ) -> DiskWatchdog {
         let disk = &replicas.diagnostics.disk;
-        let probe = DiskProbe::new(&settings.log_dir, Arc::clone(&disk.io), Arc::clone(&disk.stuck_work));
+        let probe =
+            DiskProbe::new(directory, &settings.log_dir, Arc::clone(&disk.io), Arc::clone(&disk.stuck_work));
         DiskWatchdog {
             settings,
             replicas,

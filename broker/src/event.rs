@@ -36,6 +36,7 @@ impl Event {
                         | LogEvent::TailsDeleted { .. }
                         | LogEvent::ReplicaDamaged { .. }
                         | LogEvent::RepairBlocked { .. }
+                        | LogEvent::LogsDisplaced { .. }
                         | LogEvent::FormerDirectory { .. }
                         | LogEvent::OutdatedDirectory { .. }
                         | LogEvent::RepairAbandoned { .. }

@@ -52,6 +52,7 @@ mod hangs;
 mod http;
 mod job_queue;
 mod kafka;
+mod log_cleaner;
 mod log_dir;
 mod log_maintenance;
 mod metadata_cache;

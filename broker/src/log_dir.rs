@@ -13,6 +13,8 @@ use minikafka_storage::{DirectoryError, LogDirectory, LogError, MetaProperties};
 
 use crate::settings::BrokerSettings;
 
+/// How many logs are created before the broker looks for newer metadata, such as a failover.
+const NEW_LOGS_PER_STEP: usize = 128;
 /// How many file descriptors must stay free when logs are opened: enough for a checkpoint, the controller
 /// connection and a few clients.
 const SPARE_DESCRIPTORS: usize = 32;
@@ -54,30 +56,39 @@ pub enum StoreError {
     },
 }
 
-/// Opens the directory, formatting it if it is new. The lock must outlive the log manager.
-pub(crate) fn open<H: Clone>(
-    settings: &BrokerSettings,
-    io: Arc<IoMonitor>,
-    now: Mono,
-) -> Result<(LogManager<H>, Option<DirLock>), StoreError> {
+/// Creates the directory and locks it, unless the process has done that. The lock must outlive the log manager.
+pub(crate) fn lock(settings: &BrokerSettings) -> Result<(OsDisk, Option<DirLock>), StoreError> {
+    if let Some(disk) = &settings.shared_directory {
+        return Ok((disk.clone(), None));
+    }
     let path = settings.log_dir.as_path();
     std::fs::create_dir_all(path).map_err(|source| StoreError::Make { path: path.to_owned(), source })?;
-    let lock = if settings.take_lock { Some(DirLock::take(path)?) } else { None };
+    let lock = DirLock::take(path)?;
+    Ok((lock.disk().clone(), Some(lock)))
+}
 
+/// Opens the directory that `disk` keeps to, and formats it if it is new.
+pub(crate) fn open<H: Clone>(
+    settings: &BrokerSettings,
+    disk: &OsDisk,
+    io: Arc<IoMonitor>,
+    now: Mono,
+) -> Result<LogManager<H>, StoreError> {
+    let path = settings.log_dir.as_path();
     let expected = settings.cluster_id.clone().map(ClusterId);
-    if LogDirectory::read_meta(&OsDisk, path)?.is_none() {
+    if LogDirectory::read_meta(disk, path)?.is_none() {
         let cluster = expected.clone().ok_or_else(|| StoreError::NoCluster { path: path.to_owned() })?;
         tracing::info!("Formatting {} for cluster {cluster}", path.display());
         // `from_random` rejects an id whose text starts with a dash, so this draws until one is accepted.
         let id = std::iter::repeat_with(|| Uuid::from_random(rand::random())).flatten().next();
         let directory = DirectoryId(id.unwrap_or_default());
-        LogDirectory::format(&OsDisk, path, &MetaProperties { cluster, node: settings.id.0, directory })?;
+        LogDirectory::format(disk, path, &MetaProperties { cluster, node: settings.id.0, directory })?;
     }
 
     // The logs may use half of the file descriptors. The other half is left for connections.
-    let disk = Arc::new(DescriptorCache::new(platform::open_file_limit() / 2).monitored(io));
-    let disk = settings.fault_table.disk(disk, path, settings.faults);
-    Ok((LogManager::open(disk, path, expected.as_ref(), config(settings), now)?, lock))
+    let cached = Arc::new(DescriptorCache::new(disk.clone(), platform::open_file_limit() / 2).monitored(io));
+    let disk = settings.fault_table.disk(cached, disk, path, settings.faults);
+    Ok(LogManager::open(disk, path, expected.as_ref(), config(settings), now)?)
 }
 
 fn config(settings: &BrokerSettings) -> LogManagerConfig {
@@ -102,6 +113,7 @@ fn config(settings: &BrokerSettings) -> LogManagerConfig {
         index_eviction_interval: INDEX_EVICTION_INTERVAL,
         scrub_interval: settings.config.get(keys::MINIKAFKA_LOG_SCRUB_INTERVAL_MS),
         scrub_bytes_per_second: settings.config.get(keys::MINIKAFKA_LOG_SCRUB_BYTES_PER_SECOND) as u64,
+        new_logs_per_step: NEW_LOGS_PER_STEP,
         spare_descriptors: SPARE_DESCRIPTORS,
         reserve_bytes: RESERVE_BYTES,
         seeded: None,

@@ -3,20 +3,20 @@
 //! A *tick* is one call of the log manager's `maintain`, which does whatever is due: checkpoints, retention,
 //! the background check for damaged logs (the scrub), and their repair. Syncs and unlinks have threads of
 //! their own, so that a slow disk delays no tick. All of these threads are named `log-maintenance`.
-//! Compaction runs on `log-cleaner`.
+//! Compaction runs on `log-cleaner` (`log_cleaner.rs`).
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
 use minikafka_log_manager::IoPurpose;
 use minikafka_model::{BrokerEpoch, Mono};
-use minikafka_node::{Clock, Shutdown, in_background, spawn_named};
+use minikafka_node::{Clock, Shutdown, in_background};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::diagnostics::log_history;
 use crate::disk_slots::{DiskSlots, Slot};
+use crate::log_cleaner::LogCleaner;
 use crate::metadata_cache::MetadataCache;
 use crate::partition::Logs;
 use crate::replica_manager::ReplicaManager;
@@ -39,6 +39,8 @@ const REMOVALS: PoolLimits = PoolLimits { size: 16, max_stuck: 128, purpose: IoP
 #[derive(Debug, Clone)]
 pub(crate) struct LogMaintenance {
     pub(crate) clock: Clock,
+    /// How long a disk operation may take before it counts as hung.
+    pub(crate) io_timeout: Duration,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) logs: Arc<Logs>,
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -47,18 +49,15 @@ pub(crate) struct LogMaintenance {
 impl LogMaintenance {
     /// Runs until `stop` is requested.
     pub(crate) async fn run(self, stop: Shutdown) {
-        // Nothing is sent on `running`. Dropping it stops the cleaner.
-        let (running, stopped) = channel();
-        let this = self.clone();
-        let cleaner =
-            spawn_named("log-cleaner", move || this.clean(&stopped)).expect("cannot start the log cleaner");
+        let mut cleaner =
+            LogCleaner::new(Arc::clone(&self.logs), Arc::clone(&self.replicas), self.io_timeout);
         tokio::select! {
             () = self.maintain(&stop) => {}
             () = self.run_disk_threads(&stop) => {}
             () = self.sample_history() => {}
+            () = cleaner.run() => {}
         }
-        drop(running);
-        cleaner.join().expect("the log cleaner panicked");
+        cleaner.stop();
     }
 
     async fn sample_history(&self) {
@@ -66,14 +65,6 @@ impl LogMaintenance {
             log_history::sample(&self.replicas.partitions, &self.metadata.image(), self.clock.mono());
             sleep(log_history::SAMPLE_INTERVAL).await;
         }
-    }
-
-    /// Compacts logs, with the pauses that the log manager asks for, until the sender of `stopped` is
-    /// dropped.
-    fn clean(&self, stopped: &Receiver<()>) {
-        while let Some(pause) = in_background(|| self.logs.clean(&*self.replicas))
-            && stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
-        {}
     }
 
     /// Runs a tick whenever one is due or the log manager has new work, until `stop` is requested.

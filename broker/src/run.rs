@@ -1,5 +1,6 @@
 //! Runs a broker as a process until it receives a signal or fails.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use minikafka_model::config::Resolved;
@@ -46,6 +47,7 @@ pub fn run(config: Arc<Resolved>, shutdown: &Shutdown) -> Result<(), RunError> {
 /// Waits for a shutdown request or a failure, and returns the reason of a failure.
 async fn serve(broker: &Broker, id: i32, shutdown: &Shutdown) -> Option<String> {
     let mut announced = false;
+    let mut replaced = pin!(broker.directory_replaced());
     let why = loop {
         tokio::select! {
             ready = broker.wait_ready(), if !announced => {
@@ -56,6 +58,10 @@ async fn serve(broker: &Broker, id: i32, shutdown: &Shutdown) -> Option<String> 
                 }
             }
             why = broker.failed() => break why,
+            why = &mut replaced => {
+                broker.controlled_shutdown().await;
+                break why.to_string();
+            }
             () = shutdown.wait() => {
                 broker.controlled_shutdown().await;
                 return None;

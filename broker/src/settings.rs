@@ -7,7 +7,7 @@ use std::time::Duration;
 use minikafka_model::config::{Resolved, keys};
 use minikafka_model::{BrokerId, ControllerId};
 use minikafka_node::net::host_port;
-use minikafka_node::{EventOrder, Faults};
+use minikafka_node::{EventOrder, Faults, OsDisk};
 use minikafka_replication::BatchCacheBudget;
 
 use crate::request_faults::RequestFaults;
@@ -68,9 +68,9 @@ pub struct BrokerSettings {
     pub controllers: Vec<ControllerAddress>,
     /// The data directory (`log.dirs`).
     pub log_dir: PathBuf,
-    /// Whether the broker locks its directory. False if a controller in the same process already holds the
-    /// lock.
-    pub take_lock: bool,
+    /// The open directory, if the process shares it with a controller and holds its lock. Otherwise the broker
+    /// locks the directory itself.
+    pub shared_directory: Option<OsDisk>,
     /// The event sequence, shared with the other roles of the process.
     pub event_order: EventOrder,
     /// The injected faults, shared with the other roles of the process.
@@ -178,7 +178,7 @@ impl BrokerSettings {
             inter_broker_listener: config.inter_broker_listener(),
             controllers: controllers(&config)?,
             log_dir: PathBuf::from(log_dir),
-            take_lock: true,
+            shared_directory: None,
             event_order: EventOrder::default(),
             refused_initial_topics: Arc::default(),
             fault_table: Arc::default(),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 
 use minikafka_broker::{Broker, BrokerSettings};
@@ -100,8 +101,8 @@ fn share_directory(
         ))
     })?;
     let lock = DirLock::take(directory).map_err(Failure::error)?;
-    broker.take_lock = false;
-    controller.take_lock = false;
+    broker.shared_directory = Some(lock.disk().clone());
+    controller.shared_directory = Some(lock.disk().clone());
     Ok(Some(lock))
 }
 
@@ -136,6 +137,12 @@ impl Node {
     /// Serves until shutdown. Returns the error if the broker or the controller fails first.
     async fn serve(&self, id: i32, shutdown: &Shutdown) -> Option<String> {
         let mut announced = false;
+        let mut replaced = pin!(async {
+            tokio::select! {
+                why = self.broker.directory_replaced() => why,
+                why = self.controller.directory_replaced() => why,
+            }
+        });
         loop {
             tokio::select! {
                 ready = self.broker.wait_ready(), if !announced => {
@@ -151,6 +158,10 @@ impl Node {
                 }
                 why = self.broker.failed() => return Some(format!("the broker failed: {why}")),
                 why = self.controller.failed() => return Some(format!("the controller failed: {why}")),
+                why = &mut replaced => {
+                    self.broker.controlled_shutdown().await;
+                    return Some(why.to_string());
+                }
                 () = shutdown.wait() => {
                     self.broker.controlled_shutdown().await;
                     return None;

@@ -43,6 +43,7 @@ fn run<E: Display>(
         overrides: args.set.clone(),
         supervisor: args.supervisor,
         mounted: args.mounted.clone(),
+        rotated_log: args.rotated_log.clone(),
     };
     run_node(&arguments, roles, OnWrongRole::Refuse, node).map_err(|error| match error {
         NodeError::Config(_) => Failure::usage(error),

@@ -3,6 +3,7 @@
 mod partitions;
 mod safe_to_stop;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use minikafka_client::{Client, Offset, OffsetSpec, Start};
 use minikafka_command::{
     Connection, Failure, Kind, LocalCluster, Outcome, Output, connect, print_line, printable,
 };
+use minikafka_model::MetadataOffset;
+use minikafka_report::MetadataProgress;
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -42,6 +45,9 @@ struct Done<'a> {
 struct Diagnosis {
     cause: String,
     text: String,
+    /// A node of 0.8.0 leaves it out.
+    #[serde(default)]
+    metadata: MetadataProgress,
 }
 
 pub(crate) fn run(args: &Wait) -> Outcome {
@@ -49,7 +55,8 @@ pub(crate) fn run(args: &Wait) -> Outcome {
         let started = Instant::now();
         let text = match &args.condition {
             WaitFor::Healthy(brokers) => {
-                poll_cluster(brokers, async |_, flags| check_healthy(flags).await).await
+                let committed_at_start = Cell::new(None);
+                poll_cluster(brokers, async |_, flags| check_healthy(flags, &committed_at_start).await).await
             }
             WaitFor::Isr { partitions, members, size, brokers } => {
                 let is_wanted = |state: &_| partitions::has_isr(state, members, *size);
@@ -154,11 +161,24 @@ fn connection(args: &Brokers) -> Outcome<Connection> {
     Ok(cluster.map(|cluster| cluster.apply(&flags)).unwrap_or(flags))
 }
 
-async fn check_healthy(flags: &Connection) -> Outcome<ConditionState> {
+/// `committed_at_start` keeps the first metadata offset that an active controller has reported. The brokers must
+/// reach that one, because they might never have the latest in a cluster that keeps changing.
+async fn check_healthy(
+    flags: &Connection,
+    committed_at_start: &Cell<Option<MetadataOffset>>,
+) -> Outcome<ConditionState> {
     let nodes: Diagnosis =
         flags.brokers()?.query_async("explain", &[("cluster", "health".to_owned())]).await?;
+    committed_at_start.set(committed_at_start.get().or(nodes.metadata.committed));
+
     // The cause `nothing` means that the diagnosis has found no problem.
-    Ok(if nodes.cause == "nothing" { Ok("the cluster is healthy".to_owned()) } else { Err(nodes.text) })
+    if nodes.cause != "nothing" {
+        return Ok(Err(nodes.text));
+    }
+    Ok(match committed_at_start.get().and_then(|offset| nodes.metadata.behind(offset)) {
+        Some(broker) => Err(format!("broker {broker} is still applying metadata, or creating its logs")),
+        None => Ok("the cluster is healthy".to_owned()),
+    })
 }
 
 async fn check_stable(client: &Client, group: &str, members: Option<u32>) -> Outcome<ConditionState> {

@@ -4,9 +4,10 @@
 use minikafka_control::{
     AlterPartition, AlteredPartition, BrokerIdentity, Heartbeat, IsrMember, NewIsr, RegisterBroker,
 };
+use minikafka_metadata::FinalLogEnd;
 use minikafka_metadata::{Listener, Recovery};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,
+    BrokerEpoch, BrokerId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, Offset,
     PartitionEpoch, PartitionIndex, TopicId, TopicPartition, Uuid, WallMs,
 };
 use minikafka_proto::cluster as wire;
@@ -50,8 +51,12 @@ pub(crate) fn decode_registration(
 ) -> Result<RegisterBroker, DecodeError> {
     let listeners = request.listeners.into_iter().map(decode_listener).collect::<Result<_, DecodeError>>()?;
     let dirs = request.log_dirs.iter().map(|dir| uuid(dir, "log_dirs").map(DirectoryId));
+    let stored_incarnations = request.stored_incarnations.map(|stored| {
+        stored.ids.iter().map(|id| uuid(id, "stored_incarnations").map(IncarnationId)).collect()
+    });
 
     Ok(RegisterBroker {
+        stored_incarnations: stored_incarnations.transpose()?,
         broker,
         cluster: cluster.clone(),
         incarnation: IncarnationId(uuid(&request.incarnation_id, "incarnation_id")?),
@@ -90,8 +95,13 @@ pub(crate) fn decode_heartbeat(
 ) -> Result<Heartbeat, DecodeError> {
     let dirs = request.offline_log_dirs.iter().map(|dir| uuid(dir, "offline_log_dirs").map(DirectoryId));
     let hung = request.hung_replicas.iter().map(|replica| partition(&replica.topic_id, replica.partition));
+    let final_log_ends = request.final_log_ends.iter().map(|end| {
+        let at = partition(&end.topic_id, end.partition)?;
+        Ok((at, FinalLogEnd { last_epoch: end.last_epoch.map(LeaderEpoch), offset: Offset(end.offset) }))
+    });
 
     Ok(Heartbeat {
+        final_log_ends: final_log_ends.collect::<Result<_, DecodeError>>()?,
         from: BrokerIdentity { broker, epoch: BrokerEpoch(request.broker_epoch) },
         metadata_offset: applied_offset(request),
         want_fence: request.want_fence,
@@ -128,6 +138,7 @@ fn decode_new_isr(item: wire::AlterPartitionItem) -> Result<NewIsr, DecodeError>
         partition_epoch: PartitionEpoch(item.partition_epoch),
         isr: item.new_isr.into_iter().map(member).collect(),
         recovering: item.recovering,
+        releases: item.releases,
     })
 }
 

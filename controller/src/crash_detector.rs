@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_metadata::BrokerRegistration;
-use minikafka_node::Transport;
-use minikafka_node::net::host_port;
+use minikafka_node::NodeSecurity;
 use minikafka_report::Node;
 use minikafka_rpc::channel::Http2;
-use minikafka_rpc::{DialError, Reached, Target};
+use minikafka_rpc::{DialError, Reached, Route, Target};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -31,9 +30,9 @@ const PROBE_BACKOFF: Duration = Duration::from_millis(50);
 pub(crate) struct CrashDetector {
     pub(crate) shared: Arc<Shared>,
     pub(crate) queue: WorkQueue,
-    /// The name of the brokers' listener to connect to (`inter.broker.listener.name`).
+    /// This node's `inter.broker.listener.name`.
     pub(crate) listener: String,
-    pub(crate) transport: Transport,
+    pub(crate) security: NodeSecurity,
 }
 
 impl CrashDetector {
@@ -68,17 +67,12 @@ impl CrashDetector {
     /// fenced at most once.
     async fn watch(self, broker: Arc<BrokerRegistration>) {
         let id = broker.id;
-        let Some(listener) = broker.listener(&self.listener) else {
-            tracing::warn!(
-                "no fast failover for broker {id}, which has no listener {}; set \
-                 inter.broker.listener.name on the controllers",
-                self.listener
-            );
-            return;
+        let Route { address, transport } = match Route::to(&broker, &self.listener, &self.security) {
+            Ok(route) => route,
+            Err(error) => return tracing::warn!("no fast failover: {error}"),
         };
-        let address = host_port(&listener.host, listener.port);
         let target =
-            Target::new(Node::Broker(id), &address, &self.shared.cluster, &self.transport, CONNECT_TIMEOUT);
+            Target::new(Node::Broker(id), &address, &self.shared.cluster, &transport, CONNECT_TIMEOUT);
 
         let mut has_warned = false;
         loop {

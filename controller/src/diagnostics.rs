@@ -24,7 +24,7 @@ use minikafka_report::{
 use minikafka_rpc::witness::{
     check_caller, identity_response, node_response, read_request, response, steps_response,
 };
-use minikafka_rpc::{NodeConnections, Peer};
+use minikafka_rpc::{NodeConnections, Peer, Route};
 use minikafka_watch::collect::describe_partition;
 use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, collect, decide_stop};
 use serde_json::Value;
@@ -82,7 +82,7 @@ impl DiagnosticsService {
 
     /// The connections through which a query reaches all nodes. This controller is queried in process.
     fn connections(&self) -> NodeConnections {
-        NodeConnections::new(self.peers(), &self.security, &self.shared.cluster)
+        NodeConnections::new(self.peers(), &self.shared.cluster)
             .with_local(Node::Controller(self.shared.id.to_string()), self.clone())
             .with_broker_listener(&self.broker_listener)
     }
@@ -91,22 +91,20 @@ impl DiagnosticsService {
     fn peers(&self) -> Vec<Peer> {
         let published = self.shared.published.load();
         let to_peer = |broker: &Arc<BrokerRegistration>| {
-            let listeners = match broker.listener(&self.broker_listener) {
-                Some(listener) => std::slice::from_ref(listener),
-                // If the inter-broker listener is not known, every listener is tried. The client listeners
-                // refuse the connection.
-                None => &broker.listeners[..],
-            };
-            let addresses =
-                listeners.iter().map(|listener| host_port(&listener.host, listener.port)).collect();
-            Peer { node: Node::Broker(broker.id), addresses }
+            match Route::to(broker, &self.broker_listener, &self.security) {
+                // A dedicated controller need not know the brokers' listeners. It then tries each of them, and
+                // the client listeners refuse the connection.
+                Err(_) if !self.config.roles().broker => {
+                    let addresses = broker.advertised().map(|it| host_port(&it.host, it.port)).collect();
+                    Peer::broker_at(broker.id, addresses, self.security.brokers.clone())
+                }
+                route => Peer::broker(broker.id, route),
+            }
         };
 
+        let voters = self.shared.addresses.voters().into_iter();
         let voters =
-            self.shared.addresses.voters().into_iter().map(|(id, address)| Peer {
-                node: Node::Controller(id.to_string()),
-                addresses: vec![address],
-            });
+            voters.map(|(id, address)| Peer::controller(id.to_string(), vec![address], &self.security));
         published.image.brokers().values().map(to_peer).chain(voters).collect()
     }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use minikafka_model::ClusterId;
 use minikafka_node::{DirLock, DirLockError, OsDisk};
-use minikafka_storage::{Disk, LogError};
+use minikafka_storage::LogError;
 
 use crate::settings::ControllerSettings;
 
@@ -65,13 +65,13 @@ pub enum DirectoryProblem {
     },
 }
 
-/// Creates the directory and locks it. Returns `None` if this process already holds the lock.
-pub(crate) fn lock(settings: &ControllerSettings) -> Result<Option<DirLock>, DirectoryProblem> {
-    let path = &settings.directory;
-    OsDisk.create_dir(path).map_err(|source| DirectoryProblem::Make { path: path.clone(), source })?;
-
-    if !settings.take_lock {
-        return Ok(None);
+/// Creates the directory and locks it, unless the process has done that. Returns the disk that keeps to it.
+pub(crate) fn lock(settings: &ControllerSettings) -> Result<(OsDisk, Option<DirLock>), DirectoryProblem> {
+    if let Some(disk) = &settings.shared_directory {
+        return Ok((disk.clone(), None));
     }
-    Ok(Some(DirLock::take(path)?))
+    let path = &settings.directory;
+    std::fs::create_dir_all(path).map_err(|source| DirectoryProblem::Make { path: path.clone(), source })?;
+    let lock = DirLock::take(path)?;
+    Ok((lock.disk().clone(), Some(lock)))
 }

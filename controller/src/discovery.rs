@@ -12,7 +12,7 @@ use minikafka_model::ControllerId;
 use minikafka_node::{Transport, WarningLimiter};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{AdminRequest, Caller, DescribeQuorum, Status};
-use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, encode_founding};
+use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, RELEASE, encode_founding};
 use minikafka_report::Node;
 use minikafka_rpc::Target;
 use tokio::task::JoinSet;
@@ -116,6 +116,7 @@ impl Discovery {
             directory_id: shared.published.load().directory.0.to_bytes().to_vec().into(),
             protocol_level: PROTOCOL_LEVEL,
             max_feature_level: MAX_LEVEL.into(),
+            release: RELEASE.to_owned(),
             trace_parent: String::new(),
             founding: encode_founding(shared.identity.founding()),
         };

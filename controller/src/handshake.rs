@@ -16,7 +16,7 @@ use minikafka_metadata::{MAX_LEVEL, check_release};
 use minikafka_model::{ControllerId, Founding, MetadataOffset};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::{Envelope, Hello};
-use minikafka_proto::{PROTOCOL_LEVEL, encode_founding};
+use minikafka_proto::{PROTOCOL_LEVEL, RELEASE, encode_founding};
 use minikafka_quorum::{Claimant, Membership, Superseded};
 use minikafka_raft::{VoterSet, VotersAt};
 use minikafka_report::RefusalReason;
@@ -34,6 +34,7 @@ pub(crate) fn hello(shared: &Shared, to: ControllerId) -> Envelope {
         node_id: shared.id.0,
         directory_id: cluster_codec::id_bytes(published.directory.0),
         protocol_level: PROTOCOL_LEVEL,
+        release: RELEASE.to_owned(),
         to: to.0,
         max_feature_level: MAX_LEVEL.into(),
         endpoint: shared.endpoint.clone(),

@@ -187,12 +187,14 @@ impl ControllerHttpHandler {
     fn node_hosts(&self, published: &PublishedState) -> BTreeMap<i32, String> {
         let mut hosts = BTreeMap::new();
         for broker in published.image.brokers().values() {
-            // A controller without a broker in its process may not know the name of the inter-broker
-            // listener. It then takes the first listener that is not on localhost, because a localhost
+            // A broker of 0.8.0 does not mark its inter-broker listener, whose name a dedicated controller may
+            // not know. The controller then takes the first listener that is not on localhost, because a localhost
             // listener serves only clients on the broker's own machine.
             let is_local = |host: &str| host == "localhost" || host == "127.0.0.1";
             let first_remote = || broker.listeners.iter().find(|listener| !is_local(&listener.host));
-            if let Some(listener) = broker.listener(&self.diagnostics.broker_listener).or_else(first_remote) {
+            if let Some(listener) =
+                broker.inter_broker_listener(&self.diagnostics.broker_listener).or_else(first_remote)
+            {
                 hosts.insert(broker.id.0, listener.host.clone());
             }
         }
@@ -224,7 +226,7 @@ impl ControllerHttpHandler {
             })
         };
 
-        let listeners = image.brokers().values().flat_map(|broker| &broker.listeners);
+        let listeners = image.brokers().values().flat_map(|broker| broker.advertised());
         let founding = self.shared.identity.founding().filter(|founding| founding.has_id());
         json!({
             "active": published.active,

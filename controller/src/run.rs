@@ -32,6 +32,10 @@ pub fn run(config: Resolved, shutdown: &Shutdown) -> anyhow::Result<()> {
                 controller.hand_over().await;
                 None
             }
+            why = controller.directory_replaced() => {
+                controller.hand_over().await;
+                Some(why.to_string())
+            }
             why = controller.failed() => Some(why),
         }
     });

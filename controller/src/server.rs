@@ -21,9 +21,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
 use minikafka_node::{
-    Clock, DescriptorCache, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, IoMonitor,
-    NodeSecurity, OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread, is_registration_forced, net,
-    platform, spawn_named, take_forced_registration,
+    Clock, DescriptorCache, DirLock, DirectoryReplaced, EventRing, Faults, HttpHandler, HttpStartError,
+    HttpThread, IoMonitor, NodeSecurity, OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread,
+    is_registration_forced, net, platform, spawn_named, take_forced_registration,
 };
 use minikafka_proto::cluster::cluster_server::ClusterServer;
 use minikafka_proto::raft::raft_server::RaftServer;
@@ -113,6 +113,8 @@ pub struct Controller {
     reconnect_timeout: Duration,
     /// Reports a panic in any thread of this controller.
     panics: PanicScope,
+    /// The metadata directory, as it was locked.
+    disk: OsDisk,
     /// The lock of the metadata directory. `None` if the process holds it for a broker already.
     _lock: Option<DirLock>,
 }
@@ -141,10 +143,10 @@ impl Controller {
 
         let clock = Clock::new();
         let security = load_security(settings)?;
-        let lock = directory::lock(settings)?;
-        let mut engine = open_engine(settings, &clock, shutdown)?;
+        let (disk, lock) = directory::lock(settings)?;
+        let mut engine = open_engine(settings, &disk, &clock, shutdown)?;
         engine.set_configured_endpoints(settings.voters.clone());
-        let shared = Arc::new(build_shared_state(settings, &security, clock, &engine)?);
+        let shared = Arc::new(build_shared_state(settings, &disk, &security, clock, &engine)?);
         for warning in settings.warnings(&shared.addresses.stored_voters()) {
             tracing::warn!("{warning}");
         }
@@ -193,6 +195,7 @@ impl Controller {
             hand_over_timeout: settings.timers.transfer + HAND_OVER_MARGIN,
             reconnect_timeout: settings.timers.election_timeout.min / 2,
             panics,
+            disk,
             _lock: lock,
         })
     }
@@ -261,6 +264,11 @@ impl Controller {
             panic = self.panics.wait() => panic,
             why = failed.wait_for(Option::is_some) => why.ok().and_then(|why| why.clone()).unwrap_or_default(),
         }
+    }
+
+    /// Waits until the path of the metadata directory names another one. The controller should then shut down.
+    pub async fn directory_replaced(&self) -> DirectoryReplaced {
+        self.disk.replaced().await
     }
 
     /// Transfers leadership, with a timeout, if this controller is the leader. The controller keeps serving.
@@ -358,6 +366,7 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
 /// Opens the metadata directory. Retries until `shutdown` while there is no disk space or no file descriptor.
 fn open_engine(
     settings: &ControllerSettings,
+    directory: &OsDisk,
     clock: &Clock,
     shutdown: &Shutdown,
 ) -> Result<Engine<Reply>, StartError> {
@@ -365,11 +374,11 @@ fn open_engine(
         // The I/O monitor is here only to inject disk hangs, so its timeout and the cache's size are
         // unlimited.
         let monitor = IoMonitor::with_faults(Duration::MAX, Arc::clone(&settings.fault_table));
-        Arc::new(DescriptorCache::new(usize::MAX).monitored(monitor))
+        Arc::new(DescriptorCache::new(directory.clone(), usize::MAX).monitored(monitor))
     } else {
-        Arc::new(OsDisk)
+        Arc::new(directory.clone())
     };
-    let disk = settings.fault_table.disk(disk, &settings.directory, settings.faults);
+    let disk = settings.fault_table.disk(disk, directory, &settings.directory, settings.faults);
     let path = settings.directory.clone();
 
     let mut has_warned = false;
@@ -405,6 +414,7 @@ fn open_engine(
 
 fn build_shared_state(
     settings: &ControllerSettings,
+    disk: &OsDisk,
     security: &NodeSecurity,
     clock: Clock,
     engine: &Engine<Reply>,
@@ -415,10 +425,10 @@ fn build_shared_state(
     // With a `force-registration` file, the operator lets this node take its id back from a host that
     // replaced it. The file applies to one start only, so it is removed here. If a broker shares the
     // directory, the file is left for that broker, which starts next and removes it.
-    let is_forced = if settings.take_lock {
-        take_forced_registration(&settings.directory)?
+    let is_forced = if settings.shared_directory.is_none() {
+        take_forced_registration(disk, &settings.directory)?
     } else {
-        is_registration_forced(&settings.directory)
+        is_registration_forced(disk, &settings.directory)
     };
 
     let published = PublishedState::of(engine, clock.mono());
@@ -490,7 +500,7 @@ fn start_network(
         shared: Arc::clone(&shared),
         queue: queue.clone(),
         listener: settings.broker_listener.clone(),
-        transport: diagnostics.security.brokers.clone(),
+        security: diagnostics.security.clone(),
     });
 
     let thread = block_on_thread("controller-io", move || async move {

@@ -9,7 +9,7 @@ use minikafka_control::{ControlConfig, KeyRules};
 use minikafka_model::ControllerId;
 use minikafka_model::config::{Given, Key, Resolved, Source, keys, resolve};
 use minikafka_node::net::{host_port, split_host_port};
-use minikafka_node::{EventOrder, Faults, platform};
+use minikafka_node::{EventOrder, Faults, OsDisk, platform};
 use minikafka_quorum::EngineConfig;
 use minikafka_raft::{Endpoints, Limits, Span, Timers};
 
@@ -50,9 +50,9 @@ pub struct ControllerSettings {
     pub listen: String,
     /// `metadata.log.dir`, else the first of `log.dirs`.
     pub directory: PathBuf,
-    /// Whether this controller takes the lock of its directory. A process that runs a broker in the same
-    /// directory holds it already.
-    pub take_lock: bool,
+    /// The open directory, if the process shares it with a broker and holds its lock. Otherwise the controller
+    /// locks the directory itself.
+    pub shared_directory: Option<OsDisk>,
     /// Orders this controller's events among those of the other roles in the process.
     pub event_order: EventOrder,
     /// The faults that tests or the lab have injected. The other roles of the process share this table.
@@ -126,7 +126,7 @@ impl ControllerSettings {
             unbound_listeners: listeners.map(|unbound| unbound.name).collect(),
             listen: host_port(&listener.host, listener.port),
             directory: PathBuf::from(directory),
-            take_lock: true,
+            shared_directory: None,
             event_order: EventOrder::default(),
             fault_table: Arc::default(),
             broker_listener: config.inter_broker_listener(),
@@ -225,7 +225,7 @@ impl ControllerSettings {
             cluster_id: self.cluster_id.clone(),
             voters: self.voters.keys().copied().collect(),
             directory: self.directory.clone(),
-            shared_with_broker: !self.take_lock,
+            shared_with_broker: self.shared_directory.is_some(),
             timers: self.timers,
             limits: self.limits,
             snapshot_bytes: self.snapshot_bytes,

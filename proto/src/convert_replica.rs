@@ -73,6 +73,7 @@ impl From<&PeerBroker> for Hello {
             protocol_level: peer.protocol_level,
             broker_epoch: peer.broker_epoch.0,
             fetcher_id: peer.fetcher,
+            release: crate::RELEASE.to_owned(),
         }
     }
 }

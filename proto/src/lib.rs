@@ -43,6 +43,10 @@ pub mod witness {
 /// Raising it rules out a rolling upgrade, so prefer a new level of `minikafka.version`.
 pub const PROTOCOL_LEVEL: u32 = 4;
 
+/// This release. Every handshake carries it, so that a later release can tell two releases with the same feature
+/// level apart. A handshake of 0.8.0 has none.
+pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
 /// A header of `FollowMetadata`: the term of the broker's last applied entry.
 pub const LAST_TERM_HEADER: &str = "last-term";
 /// A header of `FollowMetadata`: the CRC-32 of that entry's records, unless it came in a snapshot.

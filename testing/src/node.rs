@@ -1,6 +1,7 @@
 //! One node of the embedded cluster: its configuration, and how its broker and controller start and stop.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use minikafka_broker::{Broker, BrokerSettings, RequestFaults};
 use minikafka_controller::{Controller, ControllerSettings};
 use minikafka_model::config::log_dirs_value;
 use minikafka_model::properties;
-use minikafka_node::{Faults, PanicScope, load_config_text};
+use minikafka_node::{Faults, OsDisk, PanicScope, load_config_text};
 
 use crate::error::StartError;
 
@@ -111,11 +112,16 @@ impl Running {
         let broker = node.is_broker.then(|| BrokerSettings::from_config(Arc::clone(&config)));
         let broker = broker.transpose().map_err(|error| StartError::Config(error.to_string()))?;
 
+        // The directory is private to this cluster and needs no lock.
+        let open = |directory: &Path| {
+            let disk = fs::create_dir_all(directory).and_then(|()| OsDisk::within(directory));
+            disk.map_err(|error| failed(format!("{}: {error}", directory.display())))
+        };
+
         let mut running = Running { broker: None, controller: None };
         if node.is_controller {
             let mut settings = ControllerSettings::of(&config).map_err(StartError::Config)?;
-            // The directory is private to this cluster and needs no lock.
-            settings.take_lock = false;
+            settings.shared_directory = Some(open(&settings.directory)?);
             settings.fault_table = Arc::clone(&faults);
             if node.is_first_voter {
                 settings.timers.backoff.min = FIRST_ELECTION_DELAY;
@@ -126,7 +132,7 @@ impl Running {
         }
 
         if let Some(mut settings) = broker {
-            settings.take_lock = false;
+            settings.shared_directory = Some(open(&settings.log_dir)?);
             settings.fault_table = faults;
             settings.request_faults = rules;
             match Broker::start(settings) {

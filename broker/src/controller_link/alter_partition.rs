@@ -80,6 +80,7 @@ fn request_item(at: &TopicPartition, proposal: &IsrProposal) -> AlterPartitionIt
             .collect(),
         // A leader that proposes an ISR reports itself as recovered from any unclean election (KIP-704).
         recovering: false,
+        releases: proposal.releases,
     }
 }
 

@@ -25,7 +25,7 @@ use minikafka_proto::cluster::{
     ConfirmMetadataResponse, HeartbeatResponse, RegisterBrokerResponse, Status,
 };
 use minikafka_proto::window::window_for;
-use minikafka_proto::{PROTOCOL_LEVEL, encode_founding};
+use minikafka_proto::{PROTOCOL_LEVEL, RELEASE, encode_founding};
 use minikafka_report::Node;
 use minikafka_rpc::Target;
 use minikafka_security::Resolver;
@@ -192,6 +192,7 @@ impl Controllers {
             directory_id: directory.0.to_bytes().to_vec().into(),
             protocol_level: PROTOCOL_LEVEL,
             max_feature_level: MAX_LEVEL.into(),
+            release: RELEASE.to_owned(),
             ..Caller::default()
         };
 

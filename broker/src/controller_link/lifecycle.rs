@@ -14,7 +14,9 @@ use minikafka_model::{
     WallMs,
 };
 use minikafka_node::{Clock, FaultKind};
-use minikafka_proto::cluster::{HeartbeatRequest, HungReplica, Listener, RegisterBrokerRequest};
+use minikafka_proto::cluster::{
+    FinalLogEnd, HeartbeatRequest, HungReplica, Listener, RegisterBrokerRequest, StoredIncarnations,
+};
 use minikafka_replication::{
     BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
     Replaced, ShutDown,
@@ -43,8 +45,7 @@ pub(crate) struct Registration {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) rack: Option<String>,
     pub(crate) directory: DirectoryId,
-    /// Whether the settings cordon this broker. Every heartbeat reports it, because the active controller may
-    /// be too old to store it.
+    /// Whether the settings cordon this broker. Every heartbeat reports it.
     pub(crate) statically_cordoned: bool,
     /// Whether the operator has forced this registration. It is then accepted even if a successor, a broker
     /// with another log directory, has since registered with the same id.
@@ -318,6 +319,9 @@ impl LifecycleManager {
             last_ran_ms: registration.last_ran.map(|time| time.0),
             // The last metadata that this broker has applied, so that the controller can notice a loss.
             history: self.replicas.logs.history().map(Into::into),
+            stored_incarnations: self.replicas.logs.stored_incarnations().map(|ids| StoredIncarnations {
+                ids: ids.iter().map(|id| id.0.to_bytes().to_vec().into()).collect(),
+            }),
             timeout_ms: i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX),
         }
     }
@@ -364,6 +368,7 @@ impl LifecycleManager {
             probed_after: hangs.probed_after.map(Into::into),
             // Whether the disk ignores letter case in file names.
             ignores_case: self.replicas.logs.ignores_case(),
+            final_log_ends: self.replicas.logs.final_log_ends().into_iter().map(final_log_end).collect(),
         };
 
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
@@ -424,6 +429,15 @@ impl LifecycleManager {
     /// Starts a controlled shutdown.
     pub(crate) fn shut_down(self: &Rc<Self>) {
         self.apply_and_reschedule(|core, now, out| core.shut_down(now, out));
+    }
+}
+
+fn final_log_end((at, end): (TopicPartition, minikafka_metadata::FinalLogEnd)) -> FinalLogEnd {
+    FinalLogEnd {
+        topic_id: at.topic.0.to_bytes().to_vec().into(),
+        partition: at.partition.0,
+        last_epoch: end.last_epoch.map(|epoch| epoch.0),
+        offset: end.offset.0,
     }
 }
 

@@ -22,7 +22,8 @@ use minikafka_proto::cluster::{
 };
 use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Request, Streaming};
 
 use super::controllers::{Client, Connection, Controllers};
@@ -184,7 +185,15 @@ impl MetadataLoader {
                     }
                 }
             }
-            sleep(RETRY_BACKOFF).await;
+
+            // The creation of logs needs no controller.
+            let retry_at = Instant::now() + RETRY_BACKOFF;
+            while self.can_create_logs() && Instant::now() < retry_at {
+                if let Err(error) = self.create_next_logs().await {
+                    return error.into();
+                }
+            }
+            sleep_until(retry_at).await;
         }
     }
 
@@ -204,6 +213,7 @@ impl MetadataLoader {
         loop {
             let received_before = connection.received.get();
             let chunk = tokio::select! {
+                biased;
                 chunk = timeout(IDLE_TIMEOUT, stream.message()) => chunk,
                 () = self.lifecycle.sees_itself() => {
                     // The registration response arrived after the metadata that contains the registration.
@@ -211,6 +221,13 @@ impl MetadataLoader {
                         return error.into();
                     }
                     self.check_caught_up();
+                    continue;
+                }
+                // Newer metadata comes first, so a failover does not wait for a large creation.
+                () = yield_now(), if self.can_create_logs() => {
+                    if let Err(error) = self.create_next_logs().await {
+                        return error.into();
+                    }
                     continue;
                 }
             };
@@ -408,13 +425,34 @@ impl MetadataLoader {
         }
 
         let Some(offset) = self.image.offset() else { return Ok(()) };
-        self.published.send_replace(Some(offset));
+        self.confirm_if_complete();
         let has_own_registration = self.lifecycle.metadata(offset, &self.image);
         if has_own_registration {
             self.open_logs().await?;
         }
         self.check_caught_up();
         Ok(())
+    }
+
+    /// Whether a change has left logs to create, and no update hangs on the disk.
+    fn can_create_logs(&self) -> bool {
+        self.publisher.logs.has_uncreated_logs() && !self.updater.is_behind()
+    }
+
+    async fn create_next_logs(&mut self) -> Result<(), MetadataWentBack> {
+        self.apply_to_replicas(Some(Delta::default())).await?;
+        self.confirm_if_complete();
+        self.check_caught_up();
+        Ok(())
+    }
+
+    /// Reports the image as applied, unless some of its logs have yet to be created.
+    fn confirm_if_complete(&self) {
+        if let Some(offset) = self.image.offset()
+            && !self.can_create_logs()
+        {
+            self.published.send_replace(Some(offset));
+        }
     }
 
     /// Copies the image's founding into the identity that this broker presents to other nodes. A founding
@@ -444,13 +482,17 @@ impl MetadataLoader {
 
         let image = self.lifecycle.broker_epoch().and_then(|epoch| RegisteredImage::new(&self.image, epoch));
         let image = image.expect("the broker has seen its registration").with_checksum(self.last_checksum);
-        self.updater.apply(image, delta).await
+        self.updater.apply(image, delta).await?;
+        if !self.publisher.logs.has_uncreated_logs() && !self.updater.is_behind() {
+            *self.diagnostics.metrics.applied_offset.lock() = self.image.offset();
+        }
+        Ok(())
     }
 
     /// Signals that the broker can serve once all committed metadata is applied.
     fn check_caught_up(&mut self) {
         let (Some(applied), Some(committed)) = (self.image.offset(), self.committed) else { return };
-        if self.logs_open && applied >= committed && !*self.caught_up.borrow() {
+        if self.logs_open && applied >= committed && !self.can_create_logs() && !*self.caught_up.borrow() {
             self.diagnostics.emit(NodeEvent::CaughtUp { offset: applied });
             self.caught_up.send_replace(true);
         }

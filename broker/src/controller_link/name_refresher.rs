@@ -39,7 +39,9 @@ impl NameRefresher {
         }
 
         let new_brokers = image.brokers().values().filter(|broker| Some(broker.epoch) > self.newest_epoch);
-        for listener in new_brokers.filter_map(|broker| broker.listener(&settings.inter_broker_listener)) {
+        for listener in
+            new_brokers.filter_map(|broker| broker.inter_broker_listener(&settings.inter_broker_listener))
+        {
             look_up(listener.host.clone());
         }
         self.newest_epoch = image.brokers().values().map(|broker| broker.epoch).max();

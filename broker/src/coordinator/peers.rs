@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
 use minikafka_model::{BrokerId, ErrorCode};
-use minikafka_node::net;
 use minikafka_proto::replica::transaction_call::Operation;
 use minikafka_proto::replica::transactions_client::TransactionsClient;
 use minikafka_proto::replica::{Hello, TransactionCall, TransactionCalls, TransactionResult};
@@ -139,13 +138,8 @@ impl Peers {
         queue: mpsc::UnboundedReceiver<TransactionCall>,
     ) -> Result<(), Status> {
         let context = &self.context;
-        let address = context
-            .metadata
-            .image()
-            .broker(peer)
-            .and_then(|broker| broker.listener(&context.settings.inter_broker_listener))
-            .map(|listener| net::host_port(&listener.host, listener.port))
-            .ok_or_else(|| Status::unavailable("its address is unknown"))?;
+        let target = context.target(peer).map_err(|error| Status::unavailable(error.to_string()))?;
+        let target = target.ok_or_else(|| Status::unavailable("its address is unknown"))?;
 
         // The first message identifies this broker, and carries no calls.
         let hello = Hello::from(&PeerBroker {
@@ -164,7 +158,7 @@ impl Peers {
         let messages =
             stream::iter([first]).chain(calls.map(|calls| TransactionCalls { calls, ..Default::default() }));
 
-        let channel = connect(&context.target(peer, &address)).await.map_err(Status::unavailable)?;
+        let channel = connect(&target).await.map_err(Status::unavailable)?;
         let mut results = TransactionsClient::new(channel).exchange(messages).await?.into_inner();
         while let Some(message) = results.message().await? {
             self.complete(peer, message.results);

@@ -18,7 +18,14 @@ pub(super) fn record(histories: &Mutex<ReplicaHistories>, event: &Event, now: Mo
             histories.lock().repaired(topic, *partition, now);
         }
         Event::Broker(BrokerEvent::Replica { topic, partition, event, .. }) => match *event {
-            ReplicaEvent::Election { unclean: true, awaits_followers, leader_epoch, epoch_start, .. } => {
+            ReplicaEvent::Election {
+                unclean: true,
+                is_displaced: false,
+                awaits_followers,
+                leader_epoch,
+                epoch_start,
+                ..
+            } => {
                 histories.lock().elected_uncleanly(
                     topic,
                     *partition,

@@ -307,7 +307,7 @@ impl Tracer {
         for batch in traced.iter().filter(|batch| bounds.log_end.0 > batch.last_offset) {
             if let Some(id) = batch.trace_id.first_chunk() {
                 let what = StepKind::Replicated { follower: self.id, log_end: bounds.log_end };
-                let step = Step { offset: batch.base_offset.map(Offset), ..self.step(hosted, what) };
+                let step = Step { offset: Some(Offset(batch.base_offset())), ..self.step(hosted, what) };
                 self.record(TraceId(u128::from_be_bytes(*id)), step);
             }
         }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
-use minikafka_node::{Blocked, Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, net};
+use minikafka_node::{Blocked, Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer};
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::{LeaderBounds, SessionRequest};
 use minikafka_report::Node;
-use minikafka_rpc::Target;
+use minikafka_rpc::{NoRoute, Route, Target};
 use prost::Message;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -44,6 +44,8 @@ pub(super) enum StreamEnd {
     /// The metadata lacks the leader's address. If the id is this broker's own, it has no broker epoch yet.
     #[error("no address of broker {0} is known yet")]
     Unknown(i32),
+    #[error(transparent)]
+    NoRoute(#[from] NoRoute),
     #[error("no partition is ready to fetch")]
     NothingToFetch,
     #[error("could not open a stream to {address}: {why}")]
@@ -120,12 +122,8 @@ impl LeaderConnection {
         first_request: impl FnOnce() -> Option<SessionRequest>,
     ) -> Result<LeaderConnection, StreamEnd> {
         let settings = &fetcher.context.settings;
-        let image = fetcher.context.metadata.image();
-        let listener = image
-            .broker(fetcher.source)
-            .and_then(|broker| broker.listener(&settings.inter_broker_listener))
-            .ok_or(StreamEnd::Unknown(fetcher.source.0))?;
-        let address = net::host_port(&listener.host, listener.port);
+        let target = fetcher.context.target(fetcher.source)?.ok_or(StreamEnd::Unknown(fetcher.source.0))?;
+        let address = &target.address;
         let hello = introduce(fetcher)?;
 
         // Opening the stream sends the first request, so it is recorded and delayed like any other.
@@ -139,7 +137,6 @@ impl LeaderConnection {
 
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::clone(&fetcher.traffic.received);
-        let target = fetcher.context.target(fetcher.source, &address);
         let http2 = FetchCall::settings(
             settings.replica_fetch_outstanding,
             settings.replica_fetch_response_max_bytes,
@@ -155,7 +152,7 @@ impl LeaderConnection {
         let first = first_request().ok_or(StreamEnd::NothingToFetch)?;
         let first = FetchRequest { hello: Some(hello.clone()), ..request_message(&first) };
         let opened = tokio::select! {
-            opened = timeout(PEER_TIMEOUT, FetchCall::open(connection, &address, &first)) => opened,
+            opened = timeout(PEER_TIMEOUT, FetchCall::open(connection, address, &first)) => opened,
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         };
         let call = match opened {
@@ -306,9 +303,13 @@ fn changes(fetcher: &Fetcher) -> BoxStream<'static, Event> {
 }
 
 impl FetcherContext {
-    /// Describes how to connect to another broker at its inter-broker address.
-    pub(crate) fn target(&self, broker: BrokerId, address: &str) -> Target {
-        Target::new(Node::Broker(broker), address, &self.cluster, &self.transport, CONNECT_TIMEOUT)
+    /// Describes how to connect to another broker. Returns `None` if that is not registered.
+    pub(crate) fn target(&self, id: BrokerId) -> Result<Option<Target>, NoRoute> {
+        let image = self.metadata.image();
+        let Some(broker) = image.broker(id) else { return Ok(None) };
+        let Route { address, transport } =
+            Route::to(broker, &self.settings.inter_broker_listener, &self.security)?;
+        Ok(Some(Target::new(Node::Broker(id), &address, &self.cluster, &transport, CONNECT_TIMEOUT)))
     }
 }
 

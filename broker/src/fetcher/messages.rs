@@ -31,7 +31,7 @@ fn encode_partition(partition: TopicPartition, fetch: &FetchState) -> FetchParti
         set_aside: fetch.set_aside,
         generation: fetch.generation,
     });
-    FetchPartition { cannot_append: fetch.cannot_append, is_new_log: fetch.is_new, ..position }
+    FetchPartition { cannot_append: fetch.cannot_append, is_new_log: fetch.is_displaced, ..position }
 }
 
 /// Decodes one partition of a response: an error, the point at which the logs diverge, or records.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_model::{BrokerId, TopicPartition};
-use minikafka_node::{Clock, Faults, Transport};
+use minikafka_node::{Clock, Faults, NodeSecurity};
 
 use super::inbox::{Command, Inbox};
 use super::truncations::Truncations;
@@ -25,7 +25,7 @@ pub(crate) struct FetcherContext {
     pub(crate) directory: minikafka_model::DirectoryId,
     pub(crate) epoch: Arc<BrokerEpochCell>,
     pub(crate) settings: Arc<BrokerSettings>,
-    pub(crate) transport: Transport,
+    pub(crate) security: NodeSecurity,
     pub(crate) clock: Clock,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) replicas: Arc<ReplicaManager>,

@@ -103,7 +103,7 @@ impl StateReader {
         });
 
         let image = self.metadata.load();
-        let listeners = image.brokers().values().flat_map(|it| &it.listeners);
+        let listeners = image.brokers().values().flat_map(|it| it.advertised());
         let broker = BrokerState {
             id: self.id.0,
             cluster_id: image.cluster().0.clone(),
@@ -146,7 +146,7 @@ impl StateReader {
     fn node_hosts(&self) -> BTreeMap<i32, String> {
         let mut hosts = BTreeMap::new();
         for broker in self.metadata.load().brokers().values() {
-            let listener = broker.listener(&self.settings.inter_broker_listener);
+            let listener = broker.inter_broker_listener(&self.settings.inter_broker_listener);
             hosts.extend(listener.map(|it| (broker.id.0, it.host.clone())));
         }
 

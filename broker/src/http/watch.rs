@@ -36,8 +36,8 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
     });
 
     let registration = image.broker(broker.id);
-    let listener = registration.and_then(|it| it.listener(&settings.inter_broker_listener));
-    let listeners = registration.into_iter().flat_map(|it| &it.listeners);
+    let listener = registration.and_then(|it| it.inter_broker_listener(&settings.inter_broker_listener));
+    let listeners = registration.into_iter().flat_map(|it| it.advertised());
     let mut groups = Vec::new();
     if request.led {
         broker.groups.read_all(|shard| groups.extend(shard.summaries()));

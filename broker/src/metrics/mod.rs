@@ -13,7 +13,7 @@ use std::time::Duration;
 use minikafka_log_manager::LogEvent;
 use minikafka_model::batch::BatchRefusal;
 use minikafka_model::metric::broker as list;
-use minikafka_model::{ErrorCode, Mono, WallMs};
+use minikafka_model::{ErrorCode, MetadataOffset, Mono, WallMs};
 use minikafka_node::{Count, Scrape, Times};
 use minikafka_replication::{IsrDecision, ProduceRefusal, Produced, ReplicaEvent};
 use parking_lot::Mutex;
@@ -56,9 +56,11 @@ pub(crate) struct BrokerMetrics {
     topics: Mutex<Topics>,
     /// The timestamp of the last applied metadata entry in milliseconds, or 0 before the first.
     pub(crate) metadata_time: AtomicI64,
+    /// The offset of the last metadata that the replicas have, with all of its logs created.
+    pub(crate) applied_offset: Mutex<Option<MetadataOffset>>,
     /// The [`Mono`] time of the last message on the metadata stream, or 0 before the first.
     controller_contact: AtomicU64,
-    /// Whether that message is still being handled. Creating the logs of many partitions takes seconds.
+    /// Whether that message is still being handled.
     is_applying_metadata: AtomicBool,
 }
 

@@ -112,8 +112,8 @@ impl Runtime for ReplicaManager {
     }
 
     /// Queues a request to give up the leadership, unless the partition has an unsent ISR proposal.
-    fn resign(&self, at: TopicPartition, resignation: IsrProposal) {
-        self.isr_queue.put_if_absent(at, resignation);
+    fn propose(&self, at: TopicPartition, proposal: IsrProposal) {
+        self.isr_queue.put_if_absent(at, proposal);
     }
 
     fn wake(&self) {

@@ -375,7 +375,7 @@ fn session_request(request: &FetchRequest, leader: BrokerId) -> Result<SessionRe
                 // The follower lacks disk space or file descriptors.
                 cannot_append: wanted.cannot_append,
                 // The follower has started without this log, and has not been in sync since.
-                is_new: wanted.is_new_log,
+                is_displaced: wanted.is_new_log,
             };
             Ok((fetch.partition, state))
         })

@@ -13,9 +13,10 @@ use std::sync::mpsc::{self, RecvTimeoutError, SendError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use minikafka_model::IncarnationId;
 use minikafka_node::{
-    Clock, DirLock, Faults, HttpAccess, HttpHandler, HttpThread, IoMonitor, NodeSecurity, PanicScope,
-    ReadyFile, Shutdown, block_on_thread, platform, spawn_named,
+    Clock, DirLock, DirectoryReplaced, Faults, HttpAccess, HttpHandler, HttpThread, IoMonitor, NodeSecurity,
+    OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread, platform, spawn_named,
 };
 use minikafka_replication::ShutDown;
 use tokio::sync::watch;
@@ -33,6 +34,7 @@ use crate::event::{NodeEvent, reason_of};
 use crate::fetcher::ReplicaFetcherManager;
 use crate::http::BrokerHttp;
 use crate::kafka::ListenerSecurity;
+use crate::log_dir::StoreError;
 use crate::log_maintenance::LogMaintenance;
 use crate::replica_manager::ReplicaManager;
 use crate::settings::{BrokerSettings, SettingsError};
@@ -83,6 +85,8 @@ pub struct Broker {
     stray_survey: SurveyThread,
     /// `None` if the broker runs no HTTP server of its own.
     http: Option<HttpThread>,
+    /// The log directory, as it was locked.
+    disk: OsDisk,
     /// Keeps other processes out of the log directory until the broker is dropped.
     _dir_lock: Option<DirLock>,
     /// Stops the network threads.
@@ -119,8 +123,11 @@ impl Broker {
         let forced_over = minikafka_node::forced_over(&settings.config)?;
 
         let io = IoMonitor::with_faults(SLOW_APPEND, Arc::clone(&settings.fault_table));
-        let (logs, dir_lock) = crate::log_dir::open(&settings, Arc::clone(&io), clock.mono())?;
-        let is_forced = minikafka_node::take_forced_registration(&settings.log_dir)?;
+        let (disk, dir_lock) = crate::log_dir::lock(&settings)?;
+        let logs = crate::log_dir::open(&settings, &disk, Arc::clone(&io), clock.mono())?;
+        let incarnation = IncarnationId::starting_at(clock.wall(), rand::random());
+        logs.store_incarnation(incarnation).map_err(StoreError::from)?;
+        let is_forced = minikafka_node::take_forced_registration(&disk, &settings.log_dir)?;
 
         // The TLS key and trust stores, which dynamic settings can replace.
         let stores = secured.values().filter_map(ListenerSecurity::stores).chain(security.brokers.stores());
@@ -155,7 +162,7 @@ impl Broker {
                 &listeners,
                 is_forced,
                 forced_over,
-                clock.wall(),
+                incarnation,
             ),
             settings: Arc::clone(&components.settings),
             replicas: Arc::clone(&components.replicas),
@@ -177,7 +184,7 @@ impl Broker {
         let maintenance = components.log_maintenance();
         let task = maintenance.clone().run(stop_background.clone());
         let maintenance_thread = block_on_thread("log-maintenance", move || task)?;
-        let watchdog = components.disk_watchdog().start()?;
+        let watchdog = components.disk_watchdog(disk.clone()).start()?;
         let stray_survey = components.diagnostics.strays.start_surveys(settings.log_dir.clone())?;
 
         let explainer = components.explainer();
@@ -199,6 +206,7 @@ impl Broker {
             watchdog,
             stray_survey,
             http: None,
+            disk,
             _dir_lock: dir_lock,
             stop_network,
             stop_background,
@@ -285,6 +293,11 @@ impl Broker {
                 )
             }
         }
+    }
+
+    /// Waits until `log.dirs` names another directory than the one that the broker uses. It should then shut down.
+    pub async fn directory_replaced(&self) -> DirectoryReplaced {
+        self.disk.replaced().await
     }
 
     /// Hands over leadership and ISR membership, subject to a timeout. The broker keeps serving requests.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
 use minikafka_model::config::{RACK_AWARE_SELECTOR, keys};
-use minikafka_node::{Clock, Faults, IoMonitor, NodeSecurity, Shutdown};
+use minikafka_node::{Clock, Faults, IoMonitor, NodeSecurity, OsDisk, Shutdown};
 use minikafka_security::tls::ListenerTls;
 use tokio::sync::watch;
 
@@ -94,7 +94,7 @@ impl Components {
             id,
             cluster: identity.cluster.clone(),
             directory: identity.directory,
-            transport: security.brokers.clone(),
+            security: security.clone(),
             clock,
             epoch: Arc::clone(&epoch),
             settings: Arc::clone(&settings),
@@ -246,6 +246,7 @@ impl Components {
 
     pub(super) fn log_maintenance(&self) -> LogMaintenance {
         LogMaintenance {
+            io_timeout: io_timeout(&self.settings),
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),
             logs: Arc::clone(&self.logs),
@@ -253,8 +254,13 @@ impl Components {
         }
     }
 
-    pub(super) fn disk_watchdog(&self) -> DiskWatchdog {
-        DiskWatchdog::new(Arc::clone(&self.settings), Arc::clone(&self.replicas), Arc::clone(&self.fetchers))
+    pub(super) fn disk_watchdog(&self, disk: OsDisk) -> DiskWatchdog {
+        DiskWatchdog::new(
+            disk,
+            Arc::clone(&self.settings),
+            Arc::clone(&self.replicas),
+            Arc::clone(&self.fetchers),
+        )
     }
 
     /// Creates the handler of the `explain` and trace queries, which reads the state of most components.

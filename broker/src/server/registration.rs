@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use minikafka_log_manager::{DirectoryIdentity, METADATA_CHECKPOINT};
+use minikafka_metadata::INTER_BROKER_MARK;
 use minikafka_model::config::keys;
 use minikafka_model::{DirectoryId, IncarnationId, WallMs};
 use minikafka_node::platform;
@@ -24,13 +25,13 @@ pub(super) fn registration(
     bound: &BTreeMap<String, SocketAddr>,
     is_forced: bool,
     forced_over: Vec<DirectoryId>,
-    now: WallMs,
+    incarnation: IncarnationId,
 ) -> Registration {
     Registration {
         is_forced,
         forced_over,
         last_ran: last_ran(&settings.log_dir),
-        incarnation: IncarnationId::starting_at(now, rand::random()),
+        incarnation,
         listeners: advertised(settings, bound),
         rack: settings.rack.clone(),
         directory: identity.directory,
@@ -48,7 +49,7 @@ fn last_ran(log_dir: &Path) -> Option<WallMs> {
     Some(WallMs(latest.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()?))
 }
 
-/// Returns the advertised address of each bound listener.
+/// Returns the advertised address of each bound listener, and marks the one that serves other nodes.
 fn advertised(settings: &BrokerSettings, bound: &BTreeMap<String, SocketAddr>) -> Vec<Listener> {
     let advertise = |(name, address): (&String, &SocketAddr)| {
         let configured = settings.listeners.iter().find(|listener| listener.name == *name);
@@ -73,7 +74,14 @@ fn advertised(settings: &BrokerSettings, bound: &BTreeMap<String, SocketAddr>) -
             security_protocol: settings.config.listener_protocol(name).to_string(),
         }
     };
-    bound.iter().map(advertise).collect()
+
+    let mut listeners = Vec::from_iter(bound.iter().map(advertise));
+    if listeners.len() > 1
+        && let Some(serving) = listeners.iter().find(|it| it.name == settings.inter_broker_listener)
+    {
+        listeners.push(Listener { name: INTER_BROKER_MARK.to_owned(), ..serving.clone() });
+    }
+    listeners
 }
 
 /// The host to advertise for a listener on all interfaces: the machine's name, as in Kafka.

@@ -205,6 +205,7 @@ async fn a_stock_grpc_client_can_read_a_large_fetch() {
         protocol_level: PROTOCOL_LEVEL,
         broker_epoch: cluster.controller.image().broker(BrokerId(2)).expect("registered").epoch.0,
         fetcher_id: 9,
+        release: String::new(),
     };
     let topic_id = replica::PartitionKey::from(first(id)).topic_id;
     let request = replica::FetchRequest {

@@ -254,6 +254,9 @@ pub(crate) struct Role {
     /// The configuration comes from a container's entry point, and begins with this file
     #[arg(long, value_name = "FILE", hide = true)]
     pub(crate) mounted: Option<String>,
+    /// Rotate this file, to which the supervisor has redirected the output
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub(crate) rotated_log: Option<PathBuf>,
 }
 
 /// Run a node as a container's entry point.

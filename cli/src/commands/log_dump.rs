@@ -51,7 +51,7 @@ fn files_at(path: &Path) -> Outcome<Vec<PathBuf>> {
         return Ok(vec![path.to_owned()]);
     }
     if path.canonicalize().is_ok_and(|resolved| is_set_aside(&resolved)) {
-        return batch_files(&OsDisk, path).map_err(dump_failure);
+        return batch_files(&OsDisk::BY_PATH, path).map_err(dump_failure);
     }
     let files = metadata_files(path);
     if !files.is_empty() {
@@ -125,7 +125,7 @@ fn print_metadata_entries(
 /// batch.
 fn print_batches(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
     let has_secrets = holds_metadata(file).map_err(dump_failure)?;
-    let mut reader = SalvageReader::open(&OsDisk, file).map_err(dump_failure)?;
+    let mut reader = SalvageReader::open(&OsDisk::BY_PATH, file).map_err(dump_failure)?;
     while let Some(part) = reader.next_part().map_err(dump_failure)? {
         let result = match part {
             Salvaged::Intact(stored) | Salvaged::Damaged(stored) => {
@@ -197,7 +197,7 @@ fn dump_metadata_snapshot(args: &LogDump, file: &Path, out: &mut impl Write) -> 
 
 /// Dumps any other kind of file, such as an index or a producer snapshot.
 fn dump_other_file(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
-    let dump = dump_file(&OsDisk, file, args.records).map_err(dump_failure)?;
+    let dump = dump_file(&OsDisk::BY_PATH, file, args.records).map_err(dump_failure)?;
     if args.json {
         return written(write_json(out, &dump));
     }

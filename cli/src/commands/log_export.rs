@@ -31,7 +31,7 @@ pub(super) fn export(files: &[PathBuf]) -> Outcome {
     let mut out = BufWriter::new(io::stdout().lock());
     for (partition, files) in group_by_partition(files)? {
         let mut result = Ok(());
-        let counts = dump::export(&OsDisk, &files, &mut warn, &mut |batch, record| {
+        let counts = dump::export(&OsDisk::BY_PATH, &files, &mut warn, &mut |batch, record| {
             result = out.write_all(&stored_record_line(partition.as_ref(), batch.leader_epoch, record));
             if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
@@ -103,7 +103,7 @@ fn resolve(file: &Path) -> Outcome<PathBuf> {
             failure.hint("--export reads *.torn and *.log files, and *-stray and *-damaged directories")
         );
     }
-    SalvageReader::open(&OsDisk, file).map_err(dump_failure)?;
+    SalvageReader::open(&OsDisk::BY_PATH, file).map_err(dump_failure)?;
     file.canonicalize().map_err(|error| Failure::error(format!("{}: {error}", file.display())))
 }
 

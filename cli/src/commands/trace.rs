@@ -3,9 +3,7 @@
 use std::time::{Duration, Instant};
 
 use minikafka_command::{BOOTSTRAP, Failure, Outcome, Output, printable};
-use minikafka_explain::{Trace, TraceEntry, merge_trace};
-use minikafka_model::TraceId;
-use minikafka_report::{Node, Step};
+use minikafka_model::{Offset, TraceId};
 use serde::Deserialize;
 
 use super::diagnostics;
@@ -16,13 +14,21 @@ use crate::args::{Produce, QueryTarget};
 const TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The evidence in the response of `/v1/trace`. This command draws the conclusions itself, because those of a
-/// 0.7.0 node can be wrong.
+/// What the table shows of the response of `/v1/trace`.
 #[derive(Deserialize)]
-struct Evidence {
+struct Trace {
     steps: Vec<Step>,
-    #[serde(default)]
-    silent: Vec<Node>,
+    end: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Step {
+    after_us: i64,
+    node: String,
+    topic: String,
+    partition: i32,
+    offset: Option<Offset>,
+    text: String,
 }
 
 /// Returns a random trace id.
@@ -48,12 +54,9 @@ pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
         std::thread::sleep(POLL_INTERVAL);
     };
 
-    let Evidence { steps, silent } = serde_json::from_value(response).map_err(Failure::error)?;
-    let trace = merge_trace(steps, silent);
     let text = match args.connection.output {
-        // A controller's step has the key `text` twice, and a `Value` keeps one.
-        Output::Json => serde_json::to_value(&trace).map_err(Failure::error)?.to_string(),
-        Output::Table => to_text(&trace),
+        Output::Json => response.to_string(),
+        Output::Table => to_text(&serde_json::from_value(response).map_err(Failure::error)?),
     };
     minikafka_command::print_line(&text)
 }
@@ -64,11 +67,11 @@ fn to_text(trace: &Trace) -> String {
         Some(offset) => format!("{}-{} offset {offset}", step.topic, step.partition),
         None => format!("{}-{}", step.topic, step.partition),
     };
-    let width = trace.steps.iter().map(|entry| batch_of(&entry.step).len()).max().unwrap_or(0);
-    let line = |TraceEntry { after_us, text, step }: &TraceEntry| {
-        let elapsed_ms = Duration::from_micros(after_us.unsigned_abs()).as_secs_f64() * 1000.0;
-        let node = step.node.to_string();
-        format!("{elapsed_ms:>10.3} ms  {node:<14}  {:<width$}  {text}", batch_of(step))
+    let width = trace.steps.iter().map(|step| batch_of(step).len()).max().unwrap_or(0);
+    let line = |step: &Step| {
+        let elapsed_ms = Duration::from_micros(step.after_us.unsigned_abs()).as_secs_f64() * 1000.0;
+        let node = &step.node;
+        format!("{elapsed_ms:>10.3} ms  {node:<14}  {:<width$}  {}", batch_of(step), step.text)
     };
 
     let lines = trace.steps.iter().map(line).chain(trace.end.iter().cloned());
@@ -83,13 +86,14 @@ mod tests {
 
     #[test]
     fn each_step_is_printed_with_its_batch() {
-        let response = json!({"silent": [{"broker": 3}], "steps": [
-            {"time_us": 5, "node": "broker 1", "topic": "t", "partition": 0, "offset": 5, "step": "committed",
-             "high_watermark": 6},
-            {"time_us": 12_350, "node": "controller 101", "topic": "t", "partition": 0, "step": "decided",
-             "text": "decided"},
-        ]});
-        let Evidence { steps, silent } = serde_json::from_value(response).unwrap();
+        let response = json!({
+            "steps": [
+                {"after_us": 0, "node": "broker 1", "topic": "t", "partition": 0, "offset": 5,
+                 "text": "committed: the high watermark is 6"},
+                {"after_us": 12_345, "node": "controller 101", "topic": "t", "partition": 0, "text": "decided"},
+            ],
+            "end": ["t-0 offset 5 is committed.", "No response from broker 3, so steps may be missing."],
+        });
 
         let lines = [
             "     0.000 ms  broker 1        t-0 offset 5  committed: the high watermark is 6",
@@ -97,6 +101,6 @@ mod tests {
             "t-0 offset 5 is committed.",
             "No response from broker 3, so steps may be missing.",
         ];
-        assert_eq!(to_text(&merge_trace(steps, silent)), lines.join("\n"));
+        assert_eq!(to_text(&serde_json::from_value(response).unwrap()), lines.join("\n"));
     }
 }

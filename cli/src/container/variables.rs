@@ -12,7 +12,7 @@ use super::web_ui::PORT_VARIABLE;
 
 const PREFIX: &str = "MINIKAFKA_";
 /// The variables that the entry point, the node and the commands read, without [`PREFIX`].
-const KNOWN: [&str; 13] = [
+const KNOWN: [&str; 12] = [
     "BIN",
     "BOOTSTRAP",
     "COMMAND_CONFIG",
@@ -20,7 +20,6 @@ const KNOWN: [&str; 13] = [
     "EXPLAIN_EVIDENCE",
     "HTTP_TOKEN",
     "LAB",
-    "ROTATED_LOG",
     "SCHEMA_REGISTRY",
     "UI",
     "UI_FILE",

@@ -133,7 +133,9 @@ impl Event<'_> {
         let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
         let mut out: Box<dyn Write> = match &mut *log {
             Some((path, file)) => {
-                if let Ok(Some(next)) = minikafka_node::rotate_if_full(path, &*file) {
+                if let Ok(Some(next)) =
+                    minikafka_node::rotate_if_full(&minikafka_node::OsDisk::BY_PATH, path, &*file)
+                {
                     *file = next;
                 }
                 Box::new(file)

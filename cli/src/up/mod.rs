@@ -20,6 +20,8 @@ use crate::args::Up;
 pub(crate) use detach::{detach, down};
 pub(crate) use settings::Settings;
 
+const AUTO_FINALIZE: &str = "minikafka.auto.finalize.enable";
+
 /// The number of brokers and of controllers if neither the flags nor the data directory give one.
 const DEFAULT_COUNT: u16 = 3;
 
@@ -107,6 +109,8 @@ fn describe_reach(host: &ExternalHost, is_secured: bool) {
 /// Returns the settings of `--fast` and `--lab`, which apply to this start only.
 fn flag_settings(args: &Up) -> Vec<(String, String)> {
     let mut settings = if args.fast { fast_settings() } else { Vec::new() };
+    // All nodes of `up` run this binary, so data of an earlier release can take the highest level at once.
+    settings.push((AUTO_FINALIZE.to_owned(), "true".to_owned()));
     if args.lab {
         settings.push(("minikafka.lab.faults.enable".to_owned(), "true".to_owned()));
     }

@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 use minikafka_cluster::{Error, Exit, LaunchedCluster, Node, Role, Signal, StopSignals, supervisor_log_file};
 use minikafka_command::{Failure, Kind, Outcome};
 
+use super::AUTO_FINALIZE;
 use super::events::{Event, Process, Ready};
 use super::{Settings, detach, topics, waits, web};
 use crate::args::Up;
@@ -45,16 +46,10 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the setting that upgrades a cluster from an earlier release to the highest feature level, or
-/// `None` if the user has set that key.
-///
-/// The upgrade is safe because all nodes of `up` run this binary. The setting is passed at start and not
-/// written to the configuration files, because an earlier release would refuse files with that key.
-fn auto_finalize(settings: &Settings) -> Option<(&'static str, String)> {
-    const KEY: &str = "minikafka.auto.finalize.enable";
-    let is_given = settings.given().contains_key(KEY)
-        || std::env::var_os("KAFKA_MINIKAFKA_AUTO_FINALIZE_ENABLE").is_some();
-    (!is_given).then(|| (KEY, "true".to_owned()))
+/// Whether `up` raises the feature level by its own default, because the user has not set that key.
+fn finalizes_by_default(settings: &Settings) -> bool {
+    !settings.given().contains_key(AUTO_FINALIZE)
+        && std::env::var_os("KAFKA_MINIKAFKA_AUTO_FINALIZE_ENABLE").is_none()
 }
 
 /// Completes when standard input closes, or a line is read from it.
@@ -75,18 +70,15 @@ impl Supervisor<'_> {
     /// Starts the nodes, announces the cluster, and then reports exits. Returns only with a failure.
     async fn serve(&self, args: &Up, settings: &Settings, ui: &str, started: Instant) -> Outcome {
         let Self { cluster, json, .. } = *self;
-        let auto_finalize = auto_finalize(settings);
-        if let Some((key, _)) = auto_finalize
-            && cluster.mark_finalized()?
-        {
+        if finalizes_by_default(settings) && cluster.mark_finalized()? {
             minikafka_command::errln!(
-                "note: this data is from release 0.6.0 or earlier. It takes the highest level of \
-                 minikafka.version, which that release cannot open. -X {key}=false keeps the level of \
-                 other such directories"
+                "note: this data is from an earlier release. It takes the highest level of \
+                 minikafka.version, which that release cannot open. -X {AUTO_FINALIZE}=false keeps the level \
+                 of other such directories"
             );
         }
 
-        cluster.spawn_all(|_| Ok::<_, Error>(Vec::from_iter(auto_finalize.clone())))?;
+        cluster.spawn_all(|_| Ok::<_, Error>(Vec::new()))?;
         let process = |node| Process::new(node, cluster.pid(node).unwrap_or_default());
         let processes: Vec<_> = cluster.nodes().iter().map(process).collect();
         let processes = &processes;

@@ -111,7 +111,7 @@ impl Controller {
     /// The log has the voters at offset 0, a new term at offset 1, and then one entry for each payload.
     fn with_payloads(payloads: impl IntoIterator<Item = Payload>) -> Controller {
         let directory = tempfile::tempdir().expect("a directory");
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::BY_PATH);
         let mut log = MetadataLog::open(&disk, directory.path(), WallMs(1)).expect("a log");
         let payloads = [Payload::Voters(voters()), Payload::NoOp].into_iter().chain(payloads);
         let entry = |(offset, payload)| {
@@ -447,10 +447,12 @@ fn a_snapshot_is_printed_as_kafka_prints_it_but_without_batches() {
 
 /// The records in the files of a metadata log.
 fn stored_records(snapshots: &[PathBuf], segments: &[PathBuf]) -> Vec<Record> {
-    let mut encoded: Vec<_> =
-        snapshots.iter().map(|file| SnapshotFile::read(&OsDisk, file).expect("a snapshot").records).collect();
+    let mut encoded: Vec<_> = snapshots
+        .iter()
+        .map(|file| SnapshotFile::read(&OsDisk::BY_PATH, file).expect("a snapshot").records)
+        .collect();
     for segment in segments {
-        let mut reader = SegmentReader::open(&OsDisk, segment).expect("a segment");
+        let mut reader = SegmentReader::open(&OsDisk::BY_PATH, segment).expect("a segment");
         while let Some(batch) = reader.next_batch().expect("read") {
             if let Payload::Command(records) = decode_entry(&batch.bytes).expect("an entry").payload {
                 encoded.push(records);
@@ -570,7 +572,7 @@ fn printed_in_process(file: &Path) -> String {
     };
     dump_segment(file, true, each).expect("dumped");
     if !holds_metadata(file).expect("read") {
-        let mut reader = SalvageReader::open(&OsDisk, file).expect("opened");
+        let mut reader = SalvageReader::open(&OsDisk::BY_PATH, file).expect("opened");
         while let Some(part) = reader.next_part().expect("read") {
             if let Salvaged::Intact(batch) | Salvaged::Damaged(batch) = part {
                 let batch = BatchDump::of(batch.position, &batch.header, &batch.bytes, true);

@@ -189,6 +189,7 @@ pub(crate) fn caller(node: i32) -> Option<wire::Caller> {
         protocol_level: PROTOCOL_LEVEL,
         max_feature_level: minikafka_metadata::MAX_LEVEL.into(),
         trace_parent: String::new(),
+        release: String::new(),
     })
 }
 
@@ -210,6 +211,7 @@ pub(crate) fn registration(node: i32, incarnation: u8) -> wire::RegisterBrokerRe
         previous_broker_epoch: None,
         history: None,
         timeout_ms: TIMEOUT_MS,
+        stored_incarnations: None,
     }
 }
 
@@ -227,6 +229,7 @@ pub(crate) fn heartbeat(node: i32, epoch: i64, offset: i64) -> wire::HeartbeatRe
         hangs_seen_after: None,
         probed_after: None,
         ignores_case: false,
+        final_log_ends: Vec::new(),
     }
 }
 

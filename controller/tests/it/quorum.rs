@@ -251,8 +251,7 @@ async fn a_node_from_before_the_previous_release_is_refused_with_advice() {
     quorum.start_all();
     let active = quorum.active().await;
     let epoch = bring_up(&quorum, 7).await;
-    let has_advice =
-        |text: &str| text.contains("only up to 2") && text.contains("Roll the cluster to 0.7.0 first");
+    let has_advice = |text: &str| text.contains("Roll the cluster to 0.8.0 first");
 
     // A broker that is registered already is refused too.
     let mut old = heartbeat(7, epoch, 0);

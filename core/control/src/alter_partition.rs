@@ -62,6 +62,9 @@ impl Draft<'_> {
         };
         let kind = self.default_election_kind(at.topic);
         let change = self.update_partition(at, update, kind, Exclusion::default(), Reason::LeaderProposed);
+        if item.releases {
+            self.record_release(at);
+        }
 
         let after = match change {
             // The change is written, but it has completed a reassignment that removes the sender.

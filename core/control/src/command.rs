@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::quota::QuotaValue;
-use minikafka_metadata::{BrokerHistory, ConfigResource, Listener};
+use minikafka_metadata::{BrokerHistory, ConfigResource, FinalLogEnd, Listener};
 use minikafka_model::acl::RawAcl;
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
@@ -89,8 +89,11 @@ pub struct RegisterBroker {
     /// The broker epoch that the broker stored at its last shutdown. `None` if that shutdown was unclean.
     pub previous_epoch: Option<BrokerEpoch>,
     /// What the broker remembers of the metadata. The controller uses it to detect lost metadata. It is
-    /// `None` if the broker has a new directory or runs release 0.2.0.
+    /// `None` if the broker has a new directory.
     pub history: Option<BrokerHistory>,
+    /// The incarnations that have stored their ids in the directory, oldest first. This one is the last, unless
+    /// the disk is full. `None` if the list is damaged, or the broker runs release 0.8.0.
+    pub stored_incarnations: Option<Vec<IncarnationId>>,
     /// Whether the operator lets this broker take its id back from the host that has replaced it.
     pub is_forced: bool,
     /// Like `is_forced`, but valid only if the replacing host has one of these directories.
@@ -108,6 +111,8 @@ pub struct Heartbeat {
     pub from: BrokerIdentity,
     /// The offset of the last metadata entry that the broker has applied.
     pub metadata_offset: Option<MetadataOffset>,
+    /// In a controlled shutdown: the ends of the logs that it has led last, and could commit to alone.
+    pub final_log_ends: Vec<(TopicPartition, FinalLogEnd)>,
     /// The broker is not ready to serve, and asks to be fenced or to remain fenced.
     pub want_fence: bool,
     /// The broker requests a controlled shutdown.
@@ -151,6 +156,8 @@ pub struct NewIsr {
     pub isr: Vec<IsrMember>,
     /// The leader has not recovered from its unclean election yet.
     pub recovering: bool,
+    /// The partition goes on without records that may have been committed.
+    pub releases: bool,
 }
 
 /// ISR proposals of one leader.

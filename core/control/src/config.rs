@@ -34,6 +34,8 @@ pub struct ControlConfig {
     /// The level of `eligible.leader.replicas.version` for a new cluster. An existing cluster keeps its
     /// level.
     pub elr_of_new_cluster: u16,
+    /// The highest level of `minikafka.version` for a new cluster. Tests lower it, to get one that is not finalized.
+    pub level_of_new_cluster: u16,
     /// `minikafka.auto.finalize.enable`.
     pub auto_finalize: bool,
     /// Validates dynamic configs and resolves their effective values.
@@ -75,6 +77,7 @@ impl ControlConfig {
             rebalance_interval: Duration::from_secs(300),
             mutation_burst: Duration::from_secs(11),
             elr_of_new_cluster: 1,
+            level_of_new_cluster: minikafka_metadata::MAX_LEVEL,
             auto_finalize: false,
             rules,
             faults: Faults::default(),

@@ -242,15 +242,6 @@ impl Draft<'_> {
 
             let mut after = PartitionState::clone(&before);
             after.partition_epoch = cleared.partition_epoch.next();
-            if self.min_isr(at) == 1 && !self.image.whole_elr_enabled() {
-                // With a minimum ISR of 1, the next leader commits records alone, so the rest of the ELR
-                // falls behind and must be cleared at the election. A controller of an older release does not
-                // do that. While one may still take over, the ELR is therefore cut down to one member:
-                // preferably the last leader, which is the likeliest to return.
-                let last_leader = after.last_known_elr.filter(|id| after.elr.contains(id));
-                let kept = last_leader.or(after.elr.first().copied());
-                after.elr = Vec::from_iter(kept);
-            }
             self.put(Record::PartitionChange(PartitionChange::between(at, cleared, &after)));
         }
     }

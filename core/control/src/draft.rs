@@ -211,6 +211,7 @@ impl<'a> Draft<'a> {
 
         self.emit_change(at, &before, change, reason);
         self.put(Record::PartitionChange(PartitionChange::between(at, &before, &change.after)));
+        self.settle_replicas(at, &before, change);
     }
 
     /// Emits an event for each part of a change: a completed reassignment, a new ISR and a new leader.

@@ -120,5 +120,5 @@ impl Duplicates {
 /// Formats listeners for a message, as `host:port,host:port`.
 pub(crate) fn addresses(listeners: &[Listener]) -> String {
     let address = |listener: &Listener| format!("{}:{}", listener.host.escape_debug(), listener.port);
-    listeners.iter().map(address).collect::<Vec<_>>().join(",")
+    listeners.iter().filter(|it| it.is_advertised()).map(address).collect::<Vec<_>>().join(",")
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{
-    ConfigResource, DYNAMIC_VOTERS_LEVEL, ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, MAX_LEVEL,
-    METADATA_VERSION, MINIKAFKA_VERSION, Record, TRANSACTION_VERSION,
+    ConfigResource, ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION,
+    Record, TRANSACTION_VERSION,
 };
 use minikafka_model::{BrokerId, ErrorCode, Founding, Uuid, WallMs};
 
@@ -160,9 +160,6 @@ impl Draft<'_> {
             ));
         }
 
-        if name == KRAFT_VERSION && wanted > current && self.image.level() < DYNAMIC_VOTERS_LEVEL {
-            return invalid(format!("Finalize {MINIKAFKA_VERSION}={DYNAMIC_VOTERS_LEVEL} first."));
-        }
         if name == MINIKAFKA_VERSION && wanted > current {
             return nodes.require(&self.image, wanted).or_else(|old| invalid(old.to_string()));
         }
@@ -177,7 +174,8 @@ impl Draft<'_> {
 
         // The first election of a new quorum needs the vote of every voter, so all of them have connected and
         // reported their level. No broker has registered yet, so brokers need not be considered.
-        let level = voters.values().map(|level| level.unwrap_or(0)).fold(MAX_LEVEL, u16::min);
+        let level =
+            voters.values().map(|level| level.unwrap_or(0)).fold(self.config.level_of_new_cluster, u16::min);
         if level > 0 {
             self.set_feature(MINIKAFKA_VERSION, level);
         }
@@ -187,18 +185,16 @@ impl Draft<'_> {
         self.ensure_founding_id(self.at.now.wall.max(WallMs(1)));
     }
 
-    /// Changes a feature level of an existing cluster. A cluster without a founding id also gets one, as soon
-    /// as its `minikafka.version` allows that.
+    /// Changes a feature level of an existing cluster. A cluster without a founding id also gets one.
     pub(crate) fn update_feature(&mut self, name: &str, level: u16) {
         self.set_feature(name, level);
         self.ensure_founding_id(Founding::WITHOUT_ID.time);
     }
 
     /// Writes the *founding id*: a random id that tells this cluster from one that is founded again with the
-    /// same cluster id. Does nothing if the cluster has such an id, or if its `minikafka.version` is too low
-    /// for the record.
+    /// same cluster id. Does nothing if the cluster has such an id.
     fn ensure_founding_id(&mut self, time: WallMs) {
-        if !self.image.identity_enabled() || self.image.founding().is_some_and(Founding::has_id) {
+        if self.image.founding().is_some_and(Founding::has_id) {
             return;
         }
 

@@ -114,9 +114,9 @@ impl Draft<'_> {
         self.set_former_directories(broker, former);
     }
 
-    /// Writes the list if it has changed, and if the level of `minikafka.version` allows this record.
+    /// Writes the list if it has changed.
     fn set_former_directories(&mut self, broker: BrokerId, directories: Vec<FormerDirectory>) {
-        if self.image.identity_enabled() && self.image.former_directories(broker) != directories {
+        if self.image.former_directories(broker) != directories {
             self.put(Record::FormerDirectories { broker, directories });
         }
     }
@@ -167,7 +167,7 @@ fn utc(time: WallMs) -> String {
 /// listener. Other listeners are ignored, because they may have been added meanwhile.
 fn is_same_address(listeners: &[Listener], successor: &BrokerRegistration) -> bool {
     let mut shares_listener = false;
-    for own in listeners {
+    for own in listeners.iter().filter(|it| it.is_advertised()) {
         let Some(other) = successor.listener(&own.name) else { continue };
         if own.host != other.host || own.port != other.port {
             return false;

@@ -75,6 +75,9 @@ impl Draft<'_> {
         // incarnation.
         let caught_up = session.metadata_offset >= Some(current.registered_at());
         seeded_bug!(self.config.faults, UnfencedTooEarly => let caught_up = true);
+        if current.in_controlled_shutdown {
+            self.record_final_log_ends(broker, &request.final_log_ends);
+        }
         let next = self.next_state(sessions, &session, &current, request, caught_up);
         self.enter_state(&current, next, &session);
         if next == State::ControlledShutdown && session.shutdown_offset.is_none() {
@@ -164,7 +167,10 @@ impl Draft<'_> {
                 let applied_by_all =
                     session.shutdown_offset.is_some_and(|at| self.all_active_applied(sessions, at));
                 seeded_bug!(self.config.faults, EndsTooEarly => let applied_by_all = true);
-                if applied_by_all { State::ShutdownNow } else { State::ControlledShutdown }
+                // The broker knows its final log ends once it has applied the loss of its leaderships.
+                let has_stepped_down = request.metadata_offset >= session.shutdown_offset;
+                let has_reported = has_stepped_down || !self.awaits_final_log_ends(current.id);
+                if applied_by_all && has_reported { State::ShutdownNow } else { State::ControlledShutdown }
             }
         }
     }

@@ -38,6 +38,7 @@ mod config_rules;
 mod control;
 mod cordon;
 mod create_partitions;
+mod displacement;
 mod draft;
 mod duplicates;
 mod elect_leaders;

@@ -20,11 +20,6 @@ use crate::control::{Control, Decision};
 use crate::draft::{DecisionContext, Draft};
 use crate::response::{Background, Refusal, Response};
 
-/// How many epochs are skipped while nodes of release 0.2.0 may run. Those nodes accept only steps of one, so
-/// each skipped epoch costs a record.
-const SKIPPED_EPOCHS_ONE_BY_ONE: i32 = 100;
-/// The most single-epoch records over all partitions, so that they fit into one metadata entry.
-const MAX_SINGLE_STEPS: i64 = 200_000;
 /// Caps the epoch that a broker reports, so that later elections do not overflow it.
 const MAX_EPOCH: i32 = i32::MAX / 2;
 
@@ -73,9 +68,9 @@ impl Draft<'_> {
         }
 
         self.skip_producer_ids(request.broker, &used);
-        let skip_result = self.skip_partition_epochs(&used);
+        self.skip_partition_epochs(&used);
         if loss == MetadataLoss::Accepted {
-            return skip_result;
+            return Ok(());
         }
 
         let text = format!(
@@ -100,35 +95,17 @@ impl Draft<'_> {
     /// broker reports its highest partition epoch, which no leader epoch exceeds.
     ///
     /// This covers all partitions, because the brokers that return later may host others.
-    fn skip_partition_epochs(&mut self, used: &UsedIds) -> Result<(), Refusal> {
-        // A record may raise an epoch by more than one only if no node of release 0.2.0 can be running.
-        let can_jump = self.image.epoch_skips_enabled();
-        let margin = if can_jump { SKIPPED_EPOCHS } else { SKIPPED_EPOCHS_ONE_BY_ONE };
-        let target = used.partition_epoch.0.clamp(0, MAX_EPOCH) + margin;
+    fn skip_partition_epochs(&mut self, used: &UsedIds) {
+        let target = used.partition_epoch.0.clamp(0, MAX_EPOCH) + SKIPPED_EPOCHS;
         let gap_to_target = |state: &PartitionState| target - state.leader_epoch.0;
         // A partition that is within half the margin of the target is left alone, so that a similar report
         // from the next broker does not raise all epochs again.
-        let behind = self.partitions_where(|state| gap_to_target(state) >= margin / 2);
-
-        let steps: i64 = behind.iter().map(|(_, state)| i64::from(gap_to_target(state))).sum();
-        if !can_jump && steps > MAX_SINGLE_STEPS {
-            return Err(Refusal::new(
-                ErrorCode::InvalidRegistration,
-                "the lost leader epochs are too many to skip while minikafka.version is 0; force a recovery of \
-                 the controllers (\"Forcing a recovery\" in docs/operating/lost-quorum.md)",
-            ));
+        for (at, before) in self.partitions_where(|state| gap_to_target(state) >= SKIPPED_EPOCHS / 2) {
+            let step = gap_to_target(&before);
+            let mut after = PartitionState::clone(&before);
+            after.leader_epoch.0 += step;
+            after.partition_epoch.0 += step;
+            self.put(Record::PartitionChange(PartitionChange::between(at, &before, &after)));
         }
-
-        for (at, state) in behind {
-            let step = if can_jump { gap_to_target(&state) } else { 1 };
-            let mut state = PartitionState::clone(&state);
-            while gap_to_target(&state) > 0 {
-                let before = state.clone();
-                state.leader_epoch.0 += step;
-                state.partition_epoch.0 += step;
-                self.put(Record::PartitionChange(PartitionChange::between(at, &before, &state)));
-            }
-        }
-        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The highest level of `minikafka.version` that each node supports, as far as the active controller knows.
 //!
-//! Kafka stores this in the registration records. Release 0.2.0 could not read such records, so here a report
-//! lasts only as long as the broker's session or the voter's connection. That also makes a rollback safe:
+//! Kafka stores this in the registration records. Here a report lasts only as long as the broker's session or
+//! the voter's connection, which makes a rollback safe:
 //!
 //! 1. A node reports level 1 and stops.
 //! 2. The operator installs the previous release on it.

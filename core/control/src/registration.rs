@@ -51,7 +51,7 @@ impl Draft<'_> {
                 self.amend_registration(&known, request)
             }
             Some(known) => {
-                self.remove_old_incarnation(&known, request.previous_epoch);
+                self.remove_old_incarnation(&known, &request);
                 sessions.end(request.broker);
                 self.register_new_incarnation(request, Reason::NewIncarnation)
             }
@@ -194,16 +194,19 @@ impl Draft<'_> {
         Response::Registered(known.epoch)
     }
 
-    /// Removes the previous incarnation from every ISR, and after a crash from every ELR too, because it may
-    /// have lost records. `previous_epoch` is the broker epoch that the broker noted at a clean shutdown.
-    /// These records precede the new registration.
-    fn remove_old_incarnation(&mut self, known: &BrokerRegistration, previous_epoch: Option<BrokerEpoch>) {
+    /// Removes the previous incarnation from every ISR. After a crash or a change of directory it leaves every ELR
+    /// too, because it may lack records. These records precede the new registration.
+    fn remove_old_incarnation(&mut self, known: &BrokerRegistration, request: &RegisterBroker) {
         seeded_bug!(self.config.faults, NewLifeKeepsIsr => return);
-        let was_shut_down_cleanly = previous_epoch == Some(known.epoch);
-        if self.image.elr_enabled() && !was_shut_down_cleanly {
-            self.remove_from_isrs_and_elrs(known.id, Reason::UncleanShutdown);
-        } else {
+        let was_shut_down_cleanly = request.previous_epoch == Some(known.epoch);
+        if !self.image.elr_enabled() {
             self.remove_from_isrs(known.id, Reason::Reregistered);
+        } else if self.changes_directory(request) {
+            self.remove_from_isrs_and_elrs(known.id, Reason::LogDirReplaced);
+        } else if was_shut_down_cleanly {
+            self.remove_from_isrs(known.id, Reason::Reregistered);
+        } else {
+            self.remove_from_isrs_and_elrs(known.id, Reason::UncleanShutdown);
         }
     }
 
@@ -213,6 +216,7 @@ impl Draft<'_> {
         let broker = request.broker;
         let epoch = BrokerEpoch(self.at.next.offset.0);
 
+        self.track_directory(&request);
         self.supersede_directories(broker, &request.log_dirs);
         self.put(Record::RegisterBroker(fenced_registration(request, epoch)));
         self.move_to_known_dirs(broker);

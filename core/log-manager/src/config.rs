@@ -39,6 +39,8 @@ pub struct LogManagerConfig {
     /// How often idle indexes are evicted. A closed segment's indexes leave memory after one to two intervals
     /// without a read.
     pub index_eviction_interval: Duration,
+    /// How many new logs one call of `apply` creates. Later metadata waits for that long.
+    pub new_logs_per_step: usize,
     /// File descriptors that opening logs must leave free for connections and checkpoints.
     pub spare_descriptors: usize,
     /// The minimum disk space that is held back for checkpoints and deletion; 0 for none.
@@ -115,6 +117,14 @@ pub enum SeededBug {
     UnassignedLogsRemembered,
     /// The marks of an empty start still apply after the previous directory was copied over it.
     MarksOutliveTheirDirectory,
+    /// A broker ignores which of its replicas are displaced, and goes by its own files alone.
+    DisplacementIgnored,
+    /// A broker does not store its incarnation, so an older copy passes for its directory.
+    IncarnationNotStored,
+    /// A displaced leader does not send its release to the controllers.
+    ReleaseNotRecorded,
+    /// Every sole replica in a former directory is reported as a loss.
+    FormerDirectoryReportedAsLoss,
 }
 
 impl SeededBug {

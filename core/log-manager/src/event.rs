@@ -68,8 +68,11 @@ pub enum LogEvent {
     RepairAbandoned { topic: String, partition: i32, path: String },
     /// The replica is healthy again.
     RepairCompleted { topic: String, partition: i32, reason: String },
+    /// The broker has started on a former directory or an older copy, and this many replicas have their newest log
+    /// in another directory.
+    LogsDisplaced { logs: usize, is_copy: bool },
     /// The broker ran on data directory A, then on a replacement B, and has now started on A again. The logs
-    /// in A lack whatever the broker wrote to B.
+    /// in A lack whatever the broker wrote to B, and the cluster is not finalized, so it is unknown which do.
     FormerDirectory { directory: String },
     /// The data directory was last used in `last_broker_epoch`, but the broker may have registered in another
     /// epoch between that one and this start. So the directory may be an old copy, such as a restored backup,
@@ -171,6 +174,13 @@ impl fmt::Display for LogEvent {
                 write!(f, "Compaction failed and will be retried: {reason}")
             }
 
+            Self::LogsDisplaced { logs, is_copy } => write!(
+                f,
+                "This broker has run elsewhere since it last used its log directory, so this is {}. The newest logs of \
+                 {logs} replicas are in another one. Each copies from its leader, or waits if no other replica is \
+                 known to have every record",
+                if *is_copy { "an outdated copy of the directory" } else { "a former directory" }
+            ),
             Self::FormerDirectory { directory } => write!(
                 f,
                 "The log directory {directory} is a former directory of this broker, so its logs may be outdated. \
@@ -180,7 +190,8 @@ impl fmt::Display for LogEvent {
                 f,
                 "The log directory was last used in broker epoch {last_broker_epoch}, and this broker may have \
                  registered since. Either a start was interrupted, or this is an outdated copy of the directory. \
-                 Each log leads only after it has caught up, or has waited a few seconds for the other replicas"
+                 Nothing shows which. Each log leads after it has caught up, or has waited a few seconds for the other \
+                 replicas, so an outdated one may reuse offsets"
             ),
             Self::RecordsLost { reason, .. } => write!(f, "Committed records may be lost: {reason}"),
             Self::LogRecovered { reason, .. } | Self::LeftoversFound { reason, .. } => f.write_str(reason),

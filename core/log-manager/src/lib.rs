@@ -42,9 +42,8 @@
 //! | `manager/space.rs` | The disk is full |
 //! | `hangs.rs` | A disk operation does not return |
 //! | `manager/scrub.rs`, `repair/`, `manager/repair.rs` | A log is damaged |
-//! | `manager/former_directory.rs` | The broker returns to a disk that it had before |
-//! | `manager/new_directory.rs` | The broker starts without its logs |
-//! | `manager/outdated_directory.rs` | The broker starts on a copy that has missed one of its runs |
+//! | `manager/displaced.rs` | The broker starts on another directory than the one with its newest logs |
+//! | `manager/former_directory.rs`, `manager/outdated_directory.rs` | The same, if the controllers cannot tell |
 //! | `manager/lost_metadata.rs` | The controllers were restored from an older copy |
 //!
 //! # Conventions
@@ -64,6 +63,7 @@ mod event;
 mod garbage;
 mod hangs;
 mod history_file;
+mod incarnation_file;
 mod io_error;
 mod manager;
 mod marked_logs;

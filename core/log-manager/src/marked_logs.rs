@@ -1,6 +1,6 @@
 //! Stores a list of logs that the broker has doubts about, so that the doubts outlast a restart. A log on the
 //! list is *marked*. There are three lists, each in a file of its own: the *superseded* logs
-//! (`manager/former_directory.rs`), the *new* logs (`manager/new_directory.rs`) and the *restored* logs.
+//! (`manager/former_directory.rs`), the *new* logs (`manager/displaced.rs`) and the *restored* logs.
 //!
 //! Each log stays in its file until it is in sync, or has been compared with all other replicas.
 

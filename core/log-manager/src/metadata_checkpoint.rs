@@ -33,8 +33,7 @@ const TAIL_AGES_KNOWN_SINCE_FIELD: usize = 3;
      history. No log was changed. Restore the controllers' latest data, while all of them are stopped. Or accept the \
      loss: delete {} on each \
      broker whose log says so, and start them together. That can lose records: logs of unknown topics are renamed to \
-     *-stray, older retention settings apply, and a replica that was out of sync may lead. Controllers of release \
-     0.2.0 need a forced recovery first (\"Older metadata\" in docs/operating/lost-quorum.md)",
+     *-stray, older retention settings apply, and a replica that was out of sync may lead (\"Older metadata\" in docs/operating/lost-quorum.md)",
     path.display()
 )]
 pub struct MetadataWentBack {

@@ -103,8 +103,9 @@ pub trait Runtime {
     /// Announces that the new leaders of a metadata change are ready, so clients may be sent to them.
     fn leaders_ready(&self);
 
-    /// Sends a resignation to the controller. It may be dropped, and must not displace an ISR proposal.
-    fn resign(&self, at: TopicPartition, resignation: IsrProposal);
+    /// Sends a resignation or a release to the controller. It may be dropped, and must not take the place of a
+    /// replica's own ISR proposal.
+    fn propose(&self, at: TopicPartition, proposal: IsrProposal);
 
     /// Asks for a call of [`LogManager::maintain`](crate::LogManager::maintain) soon.
     fn wake(&self);

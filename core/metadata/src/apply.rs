@@ -84,11 +84,20 @@ impl Image {
             Record::FormerDirectories { broker, directories } => {
                 Arc::make_mut(&mut self.former_directories).insert(*broker, directories.clone());
             }
+            Record::BrokerDirectory { broker, directory } => {
+                Arc::make_mut(&mut self.directories).insert(*broker, *directory);
+            }
 
             Record::Topic { id, name } => self.create_topic(offset, *id, name, delta)?,
             Record::RemoveTopic { id } => self.remove_topic(offset, *id, delta)?,
             Record::Partition { at, state } => self.create_partition(offset, *at, state, delta)?,
             Record::PartitionChange(change) => self.change_partition(offset, change, delta)?,
+            Record::Displacement { at, displacement } => {
+                let before = self.partition(*at).ok_or(ApplyError::UnknownPartition { offset, at: *at })?;
+                let after =
+                    PartitionState { displacement: displacement.clone(), ..PartitionState::clone(before) };
+                self.put_partition(*at, after, delta);
+            }
             Record::ClearElr { topic } => self.clear_elr(offset, *topic, delta)?,
 
             Record::Config { resource, key, value } => {

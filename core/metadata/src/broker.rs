@@ -16,6 +16,17 @@ pub struct Listener {
     pub security_protocol: String,
 }
 
+/// The name of an extra entry in a registration's listeners, which repeats the address of the inter-broker listener.
+/// Release 0.8.0 stores the entry and never looks it up, because the names of real listeners are in upper case.
+pub const INTER_BROKER_MARK: &str = "inter.broker";
+
+impl Listener {
+    /// Whether this is a real listener, and not the [`INTER_BROKER_MARK`].
+    pub fn is_advertised(&self) -> bool {
+        self.name != INTER_BROKER_MARK
+    }
+}
+
 /// A log directory that a broker used until it was unregistered, or until its id registered with another
 /// directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +45,7 @@ pub struct BrokerRegistration {
     pub epoch: BrokerEpoch,
     /// A random id that the broker process chooses when it starts.
     pub incarnation: IncarnationId,
-    /// Where clients and peers reach the broker.
+    /// Where clients and peers reach the broker. If it has several listeners, the [`INTER_BROKER_MARK`] follows.
     pub listeners: Vec<Listener>,
     /// `broker.rack`, if it is set.
     pub rack: Option<String>,
@@ -57,6 +68,21 @@ impl BrokerRegistration {
     /// that has applied this offset knows its own registration.
     pub fn registered_at(&self) -> MetadataOffset {
         MetadataOffset(self.epoch.0)
+    }
+
+    /// The listeners without the [`INTER_BROKER_MARK`].
+    pub fn advertised(&self) -> impl Iterator<Item = &Listener> + Clone {
+        self.listeners.iter().filter(|listener| listener.is_advertised())
+    }
+
+    /// The listener on which the broker serves other nodes. A broker of 0.8.0 with several listeners does not say
+    /// which that is, and then it is the one named `assumed`.
+    pub fn inter_broker_listener(&self, assumed: &str) -> Option<&Listener> {
+        match (self.listener(INTER_BROKER_MARK), &self.listeners[..]) {
+            (Some(mark), _) => self.advertised().find(|it| it.host == mark.host && it.port == mark.port),
+            (None, [only]) => Some(only),
+            (None, _) => self.listener(assumed),
+        }
     }
 
     /// The listener of this name.

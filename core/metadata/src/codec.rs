@@ -11,11 +11,9 @@ use serde::de::DeserializeOwned;
 use crate::level::{MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld};
 use crate::record::{Record, record_type, type_name_of};
 
-/// The version of every record except those of [`FINALIZING_VERSION`].
+/// The version with which every record is written.
 const VERSION: u8 = 1;
-/// The version of a FeatureLevelRecord that finalizes `minikafka.version`; the payload is the same. Releases
-/// up to 0.2.0 ignore an unknown feature, but stop at an unknown version. So they never open the logs of a
-/// finalized cluster, even if no newer node is left to refuse them.
+/// The version with which releases up to 0.8.0 stored a level of `minikafka.version`. The payload is the same.
 const FINALIZING_VERSION: u8 = 2;
 /// The size of a frame's header: the type, the version and the length of the payload.
 const HEADER_BYTES: usize = size_of::<u16>() + size_of::<u8>() + size_of::<u32>();
@@ -73,7 +71,7 @@ pub fn encode_records(records: &[Record]) -> Bytes {
     let mut out = BytesMut::with_capacity(records.len() * TYPICAL_RECORD_BYTES);
     for record in records {
         out.put_u16(record.type_number());
-        out.put_u8(version_of(record));
+        out.put_u8(VERSION);
         let payload = payload(record);
         out.put_u32(u32::try_from(payload.len()).expect("a record is far smaller than 4 GiB"));
         out.put_slice(&payload);
@@ -84,13 +82,6 @@ pub fn encode_records(records: &[Record]) -> Bytes {
 /// The number of bytes that a record takes in an entry or a snapshot.
 pub fn encoded_len(record: &Record) -> usize {
     HEADER_BYTES + payload(record).len()
-}
-
-fn version_of(record: &Record) -> u8 {
-    match record {
-        Record::FeatureLevel { name, level: 1.. } if name == MINIKAFKA_VERSION => FINALIZING_VERSION,
-        _ => VERSION,
-    }
 }
 
 fn bytes_of(value: &impl Serialize) -> Vec<u8> {
@@ -112,6 +103,8 @@ fn payload(record: &Record) -> Vec<u8> {
         Record::ProducerIds { broker, epoch, next } => bytes_of(&(broker, epoch, next)),
         Record::Founding(founding) => bytes_of(founding),
         Record::FormerDirectories { broker, directories } => bytes_of(&(broker, directories)),
+        Record::BrokerDirectory { broker, directory } => bytes_of(&(broker, directory)),
+        Record::Displacement { at, displacement } => bytes_of(&(at, displacement)),
         Record::NoOp => Vec::new(),
         Record::ClientQuota { entity, kind, value } => bytes_of(&(entity, kind, value)),
         Record::ClearElr { topic } => bytes_of(topic),
@@ -198,6 +191,10 @@ fn decode_payload(type_number: u16, payload: &[u8]) -> Option<Record> {
             let (broker, directories) = decode_exact(payload)?;
             Record::FormerDirectories { broker, directories }
         }
+        record_type::BROKER_DIRECTORY => {
+            let (broker, directory) = decode_exact(payload)?;
+            Record::BrokerDirectory { broker, directory }
+        }
 
         record_type::TOPIC => {
             let (id, name) = decode_exact(payload)?;
@@ -209,6 +206,10 @@ fn decode_payload(type_number: u16, payload: &[u8]) -> Option<Record> {
             Record::Partition { at, state }
         }
         record_type::PARTITION_CHANGE => Record::PartitionChange(decode_exact(payload)?),
+        record_type::DISPLACEMENT => {
+            let (at, displacement) = decode_exact(payload)?;
+            Record::Displacement { at, displacement }
+        }
         record_type::CLEAR_ELR => Record::ClearElr { topic: decode_exact(payload)? },
 
         record_type::CONFIG => {
@@ -276,9 +277,9 @@ mod tests {
     #[test]
     fn a_finalized_level_stops_every_release_that_lacks_it() {
         let encode = |name: &str, level| encode_records(&[Record::FeatureLevel { name: name.into(), level }]);
-        // Release 0.2.0 reads only version 1.
-        assert_eq!(encode("transaction.version", 2)[VERSION_BYTE], 1);
-        assert_eq!(encode(MINIKAFKA_VERSION, MAX_LEVEL)[VERSION_BYTE], 2);
+        let mut stored_earlier = encode(MINIKAFKA_VERSION, 3).to_vec();
+        stored_earlier[VERSION_BYTE] = FINALIZING_VERSION;
+        assert!(decode_records(&stored_earlier.into()).is_ok());
         assert!(decode_records(&encode(MINIKAFKA_VERSION, MAX_LEVEL)).is_ok());
         let newer = decode_records(&encode(MINIKAFKA_VERSION, MAX_LEVEL + 1));
         assert!(matches!(newer, Err(CodecError::NewerLevel(_))), "{newer:?}");

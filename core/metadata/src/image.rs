@@ -12,6 +12,7 @@ use minikafka_model::{
 
 use crate::authorizer::Acls;
 use crate::broker::{BrokerRegistration, FormerDirectory};
+use crate::directory::BrokerDirectory;
 use crate::error::Violation;
 use crate::partition::PartitionState;
 use crate::quota::ClientQuotas;
@@ -48,6 +49,8 @@ pub struct Image {
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
     /// The log directories that each broker id had before, the oldest first.
     pub(crate) former_directories: Arc<BTreeMap<BrokerId, Vec<FormerDirectory>>>,
+    /// The log directory of each broker id's latest registration.
+    pub(crate) directories: Arc<BTreeMap<BrokerId, BrokerDirectory>>,
     pub(crate) topics: Arc<BTreeMap<TopicId, Arc<TopicImage>>>,
     /// An index of `topics` by name.
     pub(crate) names: Arc<BTreeMap<Arc<str>, TopicId>>,
@@ -71,6 +74,7 @@ impl Image {
             features: Arc::default(),
             brokers: Arc::default(),
             former_directories: Arc::default(),
+            directories: Arc::default(),
             topics: Arc::default(),
             names: Arc::default(),
             configs: Arc::default(),
@@ -143,6 +147,12 @@ impl Image {
     /// is unregistered.
     pub fn former_directories(&self, id: BrokerId) -> &[FormerDirectory] {
         self.former_directories.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    /// The log directory with which a broker id has last registered. `None` if that was before the cluster began
+    /// to [track directories](Image::tracks_directories). It remains after the broker is unregistered.
+    pub fn directory(&self, id: BrokerId) -> Option<BrokerDirectory> {
+        self.directories.get(&id).copied()
     }
 
     /// Whether the broker is registered, unfenced and not in controlled shutdown.

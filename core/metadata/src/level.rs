@@ -5,47 +5,36 @@
 
 use crate::image::Image;
 
-/// The feature's name. At level 0, nodes write only what release 0.2.0 reads.
+/// The feature's name.
 pub const MINIKAFKA_VERSION: &str = "minikafka.version";
-/// From this level on, an acknowledgement in a share group is stored as a change to the previous state.
-pub const SHARE_UPDATES_LEVEL: u16 = 1;
-/// From this level on, one partition change may skip epochs.
-const EPOCH_SKIPS_LEVEL: u16 = 1;
-/// From this level on, [`KRAFT_VERSION`] may be raised.
-pub const DYNAMIC_VOTERS_LEVEL: u16 = 1;
 /// Kafka's feature for a quorum whose voters can change (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
-/// From this level on, the metadata has the brokers' former log directories, and the *founding* id, which
-/// tells apart two clusters that were created with the same cluster id.
-pub const IDENTITY_LEVEL: u16 = 2;
-/// From this level on, a leaderless partition keeps its entire ELR when its minimum ISR is lowered to 1. That
-/// is unsafe with a controller of an earlier release: after electing one member, which then commits alone, it
-/// would leave the others eligible.
-const WHOLE_ELR_LEVEL: u16 = 3;
+/// The highest level of the previous release, the only one from which there is a rolling upgrade. That release
+/// reads everything that the levels up to this one once held back, so they make no difference any more.
+pub const PREVIOUS_RELEASE_LEVEL: u16 = 3;
+/// From this level on, the metadata says which log directory has the newest log of each replica.
+const DIRECTORIES_LEVEL: u16 = 4;
 /// The highest level that this release supports. It supports all lower ones too.
-pub const MAX_LEVEL: u16 = WHOLE_ELR_LEVEL;
-/// The highest level of the previous release, the only one from which there is a rolling upgrade.
-const PREVIOUS_RELEASE_LEVEL: u16 = 3;
+pub const MAX_LEVEL: u16 = DIRECTORIES_LEVEL;
 
 /// Checks that a node which supports the levels up to `max_level` can work with this one. The finalized level
 /// says nothing about that: a cluster of the previous release may never have been finalized.
 ///
+/// Release 0.7.0 passes, because it has the levels of 0.8.0. Only a node that dials it can tell them apart.
+///
 /// # Errors
 /// The node runs a release before the previous one.
 pub fn check_release(max_level: u16) -> Result<(), OlderRelease> {
-    if max_level < PREVIOUS_RELEASE_LEVEL { Err(OlderRelease { max_level }) } else { Ok(()) }
+    if max_level < PREVIOUS_RELEASE_LEVEL { Err(OlderRelease) } else { Ok(()) }
 }
 
 /// A node runs a release from which there is no rolling upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "it supports {MINIKAFKA_VERSION} only up to {max_level}, so it runs a release before 0.7.0. Roll the cluster to \
-     0.7.0 first, or stop all nodes and start them with the new release"
+    "it runs a release before 0.8.0. Roll the cluster to 0.8.0 first, or stop all nodes and start them with the \
+     new release"
 )]
-pub struct OlderRelease {
-    /// The highest level that the node supports.
-    pub max_level: u16,
-}
+pub struct OlderRelease;
 
 impl Image {
     /// The finalized level of `minikafka.version`. It never falls.
@@ -53,24 +42,9 @@ impl Image {
         self.feature(MINIKAFKA_VERSION)
     }
 
-    /// Whether updates of share state may be written.
-    pub fn share_updates_enabled(&self) -> bool {
-        self.level() >= SHARE_UPDATES_LEVEL
-    }
-
-    /// Whether a partition change may skip epochs.
-    pub fn epoch_skips_enabled(&self) -> bool {
-        self.level() >= EPOCH_SKIPS_LEVEL
-    }
-
-    /// Whether the founding and the former directories of brokers may be written.
-    pub fn identity_enabled(&self) -> bool {
-        self.level() >= IDENTITY_LEVEL
-    }
-
-    /// Whether the ELR may have several members while the minimum ISR is one.
-    pub fn whole_elr_enabled(&self) -> bool {
-        self.level() >= WHOLE_ELR_LEVEL
+    /// Whether the records of `directory.rs` may be written.
+    pub fn tracks_directories(&self) -> bool {
+        self.level() >= DIRECTORIES_LEVEL
     }
 
     /// Whether voter sets may have endpoints, and may change.

@@ -20,6 +20,7 @@ mod codec;
 mod contradiction;
 mod cordon;
 mod delta;
+mod directory;
 mod error;
 mod image;
 mod level;
@@ -32,16 +33,20 @@ mod snapshot;
 mod used_ids;
 
 pub use authorizer::{Acls, Denial, Requester};
-pub use broker::{BrokerRegistration, FormerDirectory, Listener};
+pub use broker::{BrokerRegistration, FormerDirectory, INTER_BROKER_MARK, Listener};
 pub use codec::{CodecError, MAX_RECORD_BYTES, decode_each, decode_records, encode_records, encoded_len};
 pub use contradiction::contradiction;
 pub use cordon::STATIC_CORDON;
 pub use delta::{BrokerDelta, Delta, PartitionDelta};
+pub use directory::{
+    BrokerDirectory, DirectoryKind, DirectoryVersion, DisplacedReplica, Displacement, FinalLogEnd,
+    PartitionRelease,
+};
 pub use error::{ApplyError, Violation};
 pub use image::{Image, Position, TopicImage};
 pub use level::{
-    DYNAMIC_VOTERS_LEVEL, IDENTITY_LEVEL, KRAFT_VERSION, MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld,
-    OlderRelease, SHARE_UPDATES_LEVEL, check_release,
+    KRAFT_VERSION, MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld, OlderRelease, PREVIOUS_RELEASE_LEVEL,
+    check_release,
 };
 pub use partition::{PartitionChange, PartitionState, Recovery, SKIPPED_EPOCHS};
 pub use plan::{LocalPlan, LocalReplica, local_plan};

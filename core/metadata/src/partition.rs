@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use minikafka_model::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use crate::directory::Displacement;
 use crate::error::Violation;
 
 /// How many epochs are skipped after a loss of metadata. The margin is large, because a broker that is down
@@ -50,6 +51,9 @@ pub struct PartitionState {
     pub elr: Vec<BrokerId>,
     /// The last leader of a partition that has none (Kafka's LastKnownElr).
     pub last_known_elr: Option<BrokerId>,
+    /// The replicas whose newest log is in another directory. It is stored in a record of its own.
+    #[serde(skip)]
+    pub displacement: Displacement,
 }
 
 impl PartitionState {
@@ -71,6 +75,7 @@ impl PartitionState {
             removing: Vec::new(),
             elr: Vec::new(),
             last_known_elr: None,
+            displacement: Displacement::default(),
         }
     }
 
@@ -88,6 +93,18 @@ impl PartitionState {
     pub fn directory(&self, broker: BrokerId) -> Option<DirectoryId> {
         let index = self.replicas.iter().position(|id| *id == broker)?;
         self.directories.get(index).copied().flatten()
+    }
+
+    /// Whether this broker will be elected even if its log has lost records: it is the last known leader, or the
+    /// only member of the ISR.
+    pub fn leads_next(&self, broker: BrokerId) -> bool {
+        self.last_known_elr == Some(broker) || self.isr == [broker]
+    }
+
+    /// Whether the partition has lost its leader `broker`, which alone may have had some committed records. Only
+    /// the end of that log can then show that another replica has them all.
+    pub fn needs_final_log_end(&self, broker: BrokerId, min_isr: usize) -> bool {
+        self.leader.is_none() && self.leads_next(broker) && self.replicas.len() > 1 && min_isr == 1
     }
 
     /// Whether a reassignment is in progress.

@@ -10,6 +10,7 @@ use minikafka_model::{
 use serde::{Deserialize, Serialize};
 
 use crate::broker::{FormerDirectory, Listener};
+use crate::directory::{BrokerDirectory, Displacement};
 use crate::partition::{PartitionChange, PartitionState};
 use crate::quota::{QuotaEntity, QuotaType, QuotaValue};
 
@@ -155,6 +156,16 @@ pub enum Record {
         /// The directories, oldest first.
         directories: Vec<FormerDirectory>,
     },
+    /// Describes the log directory with which a broker has just registered.
+    BrokerDirectory {
+        broker: BrokerId,
+        directory: BrokerDirectory,
+    },
+    /// Replaces what is known about where a partition's newest log is.
+    Displacement {
+        at: TopicPartition,
+        displacement: Displacement,
+    },
 }
 
 /// The type numbers of the records that this program reads and writes. They are stored on disk.
@@ -178,6 +189,8 @@ pub(crate) mod record_type {
     pub(crate) const CLEAR_ELR: u16 = 28;
     pub(crate) const FOUNDING: u16 = 1000;
     pub(crate) const FORMER_DIRECTORIES: u16 = 1001;
+    pub(crate) const BROKER_DIRECTORY: u16 = 1002;
+    pub(crate) const DISPLACEMENT: u16 = 1003;
 
     pub(crate) const ALL: &[u16] = &[
         REGISTER_BROKER,
@@ -199,6 +212,8 @@ pub(crate) mod record_type {
         CLEAR_ELR,
         FOUNDING,
         FORMER_DIRECTORIES,
+        BROKER_DIRECTORY,
+        DISPLACEMENT,
     ];
 }
 
@@ -225,6 +240,8 @@ impl Record {
             Record::ClearElr { .. } => record_type::CLEAR_ELR,
             Record::Founding(_) => record_type::FOUNDING,
             Record::FormerDirectories { .. } => record_type::FORMER_DIRECTORIES,
+            Record::BrokerDirectory { .. } => record_type::BROKER_DIRECTORY,
+            Record::Displacement { .. } => record_type::DISPLACEMENT,
         }
     }
 
@@ -240,9 +257,9 @@ impl Record {
     pub const fn topic(&self) -> Option<TopicId> {
         match self {
             Record::Topic { id, .. } | Record::RemoveTopic { id } => Some(*id),
-            Record::Partition { at, .. } | Record::PartitionChange(PartitionChange { at, .. }) => {
-                Some(at.topic)
-            }
+            Record::Partition { at, .. }
+            | Record::Displacement { at, .. }
+            | Record::PartitionChange(PartitionChange { at, .. }) => Some(at.topic),
             Record::Config { resource: ConfigResource::Topic(id), .. } => Some(*id),
             Record::ClearElr { topic } => *topic,
             Record::RegisterBroker(_)
@@ -258,6 +275,7 @@ impl Record {
             | Record::ClientQuota { .. }
             | Record::Founding(_)
             | Record::FormerDirectories { .. }
+            | Record::BrokerDirectory { .. }
             | Record::NoOp => None,
         }
     }
@@ -265,9 +283,9 @@ impl Record {
     /// The partition this record is about, if it is about one.
     pub const fn partition(&self) -> Option<PartitionIndex> {
         match self {
-            Record::Partition { at, .. } | Record::PartitionChange(PartitionChange { at, .. }) => {
-                Some(at.partition)
-            }
+            Record::Partition { at, .. }
+            | Record::Displacement { at, .. }
+            | Record::PartitionChange(PartitionChange { at, .. }) => Some(at.partition),
             _ => None,
         }
     }
@@ -304,6 +322,8 @@ pub(crate) const fn type_name_of(number: u16) -> Option<&'static str> {
         28 => "ClearElrRecord",
         1000 => "FoundingRecord",
         1001 => "FormerDirectoriesRecord",
+        1002 => "BrokerDirectoryRecord",
+        1003 => "DisplacementRecord",
         _ => return None,
     })
 }

@@ -8,6 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_model::{BrokerEpoch, BrokerId, ClusterId, MetadataOffset, ProducerId, Term, TopicPartition};
 
 use crate::codec::{CodecError, decode_records, encode_records, encoded_len};
+use crate::directory::Displacement;
 use crate::error::ApplyError;
 use crate::image::{Image, Position};
 use crate::record::{Record, RegisterBroker};
@@ -125,6 +126,9 @@ fn for_each_record(image: &Image, mut visit: impl FnMut(Record)) {
     for (broker, directories) in image.former_directories.iter() {
         visit(Record::FormerDirectories { broker: *broker, directories: directories.clone() });
     }
+    for (broker, directory) in image.directories.iter() {
+        visit(Record::BrokerDirectory { broker: *broker, directory: *directory });
+    }
     for (id, broker) in image.brokers() {
         visit(Record::RegisterBroker(RegisterBroker {
             broker: *id,
@@ -143,6 +147,9 @@ fn for_each_record(image: &Image, mut visit: impl FnMut(Record)) {
         for (index, state) in &topic.partitions {
             let at = TopicPartition { topic: *id, partition: *index };
             visit(Record::Partition { at, state: state.as_ref().clone() });
+            if state.displacement != Displacement::default() {
+                visit(Record::Displacement { at, displacement: state.displacement.clone() });
+            }
         }
     }
 

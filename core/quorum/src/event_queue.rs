@@ -49,7 +49,6 @@ pub struct CommandError {
 impl CommandError {
     /// The error for a command that has had no effect, and will have none.
     pub fn not_executed(code: ErrorCode, cause: &str) -> CommandError {
-        // Brokers of release 0.7.0 read this ending instead of the field.
         CommandError { code, message: format!("{cause}; nothing was done"), not_executed: true }
     }
 

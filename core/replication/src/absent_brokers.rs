@@ -1,7 +1,7 @@
 //! Limits how long a leader waits for absent brokers when losing records is allowed.
 //!
-//! A replica can be elected although its log is missing, or is in a *former directory*: a data directory that
-//! its broker has since replaced with another. Such a leader takes no writes until every follower has
+//! A replica can be elected although its log is missing, or is *superseded*: its broker has had a newer
+//! version in another data directory. Such a leader takes no writes until every follower has
 //! reported its log end in a fetch, because any of them may have the only copy of a committed record
 //! (`succession.rs`). A broker that never returns would block the partition forever.
 //!
@@ -43,7 +43,7 @@ impl Replica {
 
 impl ReplicaState {
     /// Whether this replica, as a leader, needs a report from every follower. That is so if its log is
-    /// missing, or is intact but in a former directory.
+    /// missing, or is intact but superseded.
     pub(crate) fn awaits_every_follower(&self) -> bool {
         self.lacks_log() || self.severity() == Some(Severity::Superseded)
     }
@@ -59,10 +59,13 @@ impl Leader {
     /// that by releasing the partition, and the topic's settings by allowing unclean elections or an empty
     /// start.
     pub(crate) fn accepts_loss(&self, replica: &ReplicaState) -> bool {
-        // A log is new if its broker started without the previous one. `allows_empty_start` applies only if
-        // that is true of this leader and of every follower that has reported.
-        let all_reports_are_new = self.reported_ends.keys().all(|id| self.new_followers.contains(id));
-        let starts_empty = replica.config.allows_empty_start && replica.is_new && all_reports_are_new;
+        // `allows_empty_start` applies only if this leader and every follower that has reported have started
+        // without their logs.
+        let is_empty = |id, end: &LogEnd| self.displaced_followers.contains(id) && end.offset == Offset::ZERO;
+        let all_are_empty = replica.is_displaced
+            && replica.log.end_offset() == Offset::ZERO
+            && self.reported_ends.iter().all(|(id, end)| is_empty(id, end));
+        let starts_empty = replica.config.allows_empty_start && all_are_empty;
         self.is_released || replica.config.allows_unclean_elections || starts_empty
     }
 

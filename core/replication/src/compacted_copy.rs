@@ -83,7 +83,7 @@ impl ReplicaState {
     /// Distrusts a copy that was found at start-up without a source, if more than one replica may have served
     /// it. Releases before 0.8.0 store no source.
     pub(crate) fn distrust_copy_without_source(&mut self, is_being_added: bool) {
-        let is_first_copy = (is_being_added || self.is_new) && !self.in_isr;
+        let is_first_copy = (is_being_added || self.is_displaced) && !self.in_isr;
         if is_first_copy && self.log.copy_source().is_none() && self.has_third_replica() {
             self.has_unknown_source = true;
         }

@@ -99,6 +99,7 @@ impl Follower {
             leader_epoch: self.leader_epoch,
             partition_epoch: PartitionEpoch(epoch),
             recovery: Recovery::Recovered,
+            displacement: minikafka_metadata::Displacement::default(),
         };
         let log_config = LogConfig { compact: self.is_compacted, ..LogConfig::default() };
         let metadata = ReplicaMetadata {
@@ -219,7 +220,7 @@ fn a_copy_without_a_stored_source_is_continued_only_if_it_can_have_but_one() {
 
             follower.restart();
             if !is_being_added {
-                follower.replica.mark_new();
+                follower.replica.mark_displaced();
             }
             follower.follow(1, 1);
             assert_eq!(follower.continues_over_gap(), continues);

@@ -21,8 +21,8 @@ pub enum Severity {
     /// treated like a `Shortened` one, except that a follower whose log ends in a later leader epoch counts
     /// as more complete even if it is shorter: the leader of that epoch has replaced the end of this log.
     Outdated,
-    /// The log is in a former directory: the broker has run on another data directory since it last had this
-    /// log. The log is compared with the followers' logs as for `Outdated`. But it is *known* to be old, so
+    /// The broker has had a newer version of the log in another data directory, so this one is a former
+    /// directory or an older copy. The log is compared with the followers' logs as for `Outdated`. But it is *known* to be old, so
     /// the wait for the followers has no time limit.
     Superseded,
     /// A repair had moved the damaged files aside to copy the log from another replica, and has put them back

@@ -7,8 +7,7 @@
 //! back in the ISR with a writable log:
 //!
 //! - An *older copy* may be an earlier state of the replica, such as a restored backup.
-//! - A *superseded* log is in a data directory that the broker used before, replaced with another, and has
-//!   now returned to.
+//! - A *superseded* log has had a newer version in another data directory of its broker.
 
 use minikafka_model::seeded_bug;
 use minikafka_storage::{Log, Reach};
@@ -54,7 +53,7 @@ impl Replica {
         self.state().is_some_and(|replica| replica.is_older_copy)
     }
 
-    /// Records that the log is in a former directory of its broker. If an unclean election chooses the
+    /// Records that the log has had a newer version in another directory. If an unclean election chooses the
     /// replica before it is in sync, it is marked as [`Severity::Superseded`], with `reason` as the
     /// explanation.
     pub fn mark_superseded(&mut self, reason: String) {
@@ -134,7 +133,7 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// Clears `is_older_copy`, `superseded` and `is_new` once the replica is in sync.
+    /// Clears `is_older_copy`, `superseded` and `is_displaced` once the replica is in sync.
     ///
     /// A read-only replica keeps them even while it is in the ISR. It stays a member only until another
     /// replica can take over, so its membership proves nothing about its log.
@@ -144,11 +143,11 @@ impl ReplicaState {
         if is_in_sync {
             self.is_older_copy = false;
             self.superseded = None;
-            self.is_new = false;
+            self.is_displaced = false;
         }
     }
 
-    /// Called when this replica wins an unclean election. Marks a superseded log as damaged, so that the
+    /// Called when this replica leads after an unclean election, or while it is displaced. Marks a superseded log as damaged, so that the
     /// leader compares it with its followers' logs before it takes writes. The controller elects the first
     /// live replica, even if another live replica has an up-to-date log.
     pub(crate) fn distrust_if_superseded(&mut self, out: &mut Vec<Effect>) {

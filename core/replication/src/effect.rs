@@ -75,12 +75,23 @@ pub struct IsrProposal {
     pub partition_epoch: PartitionEpoch,
     /// The proposed ISR, with the broker epoch at which each member was in sync. `None` skips the check.
     pub isr: BTreeMap<BrokerId, Option<BrokerEpoch>>,
+    /// Whether the partition goes on without records that may have been committed, which the controller records.
+    pub releases: bool,
 }
 
 impl IsrProposal {
     /// The proposal with which a damaged or offline replica leaves the ISR and the ELR: an empty ISR.
     pub fn resignation(leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> IsrProposal {
-        IsrProposal { leader_epoch, partition_epoch, isr: BTreeMap::new() }
+        IsrProposal { leader_epoch, partition_epoch, isr: BTreeMap::new(), releases: false }
+    }
+
+    /// The proposal with which a displaced leader, alone in its ISR, makes the log that it has now the newest.
+    pub fn release(
+        leader: BrokerId,
+        leader_epoch: LeaderEpoch,
+        partition_epoch: PartitionEpoch,
+    ) -> IsrProposal {
+        IsrProposal { leader_epoch, partition_epoch, isr: BTreeMap::from([(leader, None)]), releases: true }
     }
 }
 

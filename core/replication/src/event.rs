@@ -32,6 +32,10 @@ pub enum ReplicaEvent {
         /// Whether this leader will hand over to a follower that turns out to have more records.
         #[serde(skip)]
         awaits_followers: bool,
+        /// Whether this leader takes no writes yet, because its newest log is in another directory. The election
+        /// then loses nothing. If the partition later goes on without that log, the log manager reports it.
+        #[serde(skip)]
+        is_displaced: bool,
     },
     /// This replica became a follower.
     Following {
@@ -277,6 +281,7 @@ impl fmt::Display for ReplicaEvent {
                 isr,
                 unclean,
                 awaits_followers,
+                is_displaced,
                 ..
             } => {
                 write!(
@@ -285,7 +290,11 @@ impl fmt::Display for ReplicaEvent {
                      starts at offset {epoch_start}, with high watermark {high_watermark} and ISR {}",
                     Members(isr)
                 )?;
-                if *unclean {
+                if *is_displaced {
+                    f.write_str(
+                        ". It takes no writes yet, because its newest log is in another data directory",
+                    )?;
+                } else if *unclean {
                     let unless = if *awaits_followers { " unless a follower has them" } else { "" };
                     write!(
                         f,

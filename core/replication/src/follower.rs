@@ -28,8 +28,8 @@ pub struct FetchState {
     /// A repair sets the damaged log aside and fetches a new one. While the new log is behind, this has the
     /// epoch of the old log's last committed record, and the offset after that record.
     pub set_aside: Option<(LeaderEpoch, Offset)>,
-    /// Whether the broker has started without this log. See [`Replica::mark_new`](crate::Replica::mark_new).
-    pub is_new: bool,
+    /// See [`Replica::mark_displaced`](crate::Replica::mark_displaced).
+    pub is_displaced: bool,
     /// The fetch generation. It rises with every truncation, error, epoch change and reconnect, and responses
     /// from another generation are ignored.
     pub generation: u64,
@@ -166,7 +166,7 @@ impl Follower {
             last_epoch: replica.log.last_epoch(),
             log_start: replica.log.start_offset(),
             set_aside: replica.set_aside.filter(|(_, end)| *end > replica.log.end_offset()),
-            is_new: replica.is_new,
+            is_displaced: replica.is_displaced,
             generation: replica.fetch_generation,
             cannot_append: self.cannot_append,
         })

@@ -36,8 +36,8 @@ pub struct FollowerFetch {
     pub cannot_append: bool,
     /// See [`FetchState::set_aside`](crate::FetchState::set_aside).
     pub set_aside: Option<(LeaderEpoch, Offset)>,
-    /// Whether the follower's broker has started without this log. See [`Replica::mark_new`].
-    pub is_new: bool,
+    /// Whether the follower's newest log is in another directory. See [`Replica::mark_displaced`].
+    pub is_displaced: bool,
     /// The high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
     /// Whether the leader may delay sending a new high watermark or log start offset (the two *marks*) until

@@ -248,6 +248,7 @@ impl Leader {
             leader_epoch: replica.leader_epoch,
             partition_epoch: self.isr.partition_epoch(),
             isr: self.isr.proposed().into_iter().map(|member| (member, broker_epoch(member))).collect(),
+            releases: replica.has_given_up_records || self.accepted_directories(replica).is_some(),
         }
     }
 

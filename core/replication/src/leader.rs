@@ -82,12 +82,8 @@ pub(crate) struct Leader {
     pub(crate) returned_at: BTreeMap<BrokerId, Mono>,
     /// On a read-only leader: since when it has waited for the followers to report their log ends.
     pub(crate) seeking_successor_since: Mono,
-    /// On a read-only leader: the followers that have reported a [new](crate::Replica::mark_new) log, which
-    /// means that their broker started without the previous one.
-    pub(crate) new_followers: BTreeSet<BrokerId>,
-    /// On a read-only leader: whether two or more replicas, counting this one, have had new logs at the same
-    /// time.
-    pub(crate) has_seen_several_new_logs: bool,
+    /// On a read-only leader: the followers that have reported that they are displaced.
+    pub(crate) displaced_followers: BTreeSet<BrokerId>,
     /// On a read-only leader: whether the operator has allowed the partition to resume without the records in
     /// the missing data directories.
     pub(crate) is_released: bool,
@@ -135,8 +131,7 @@ impl Leader {
             reported_ends: BTreeMap::new(),
             returned_at: BTreeMap::new(),
             seeking_successor_since: now,
-            new_followers: BTreeSet::new(),
-            has_seen_several_new_logs: false,
+            displaced_followers: BTreeSet::new(),
             is_released: false,
         }
     }

@@ -470,7 +470,7 @@ impl LeaderSession {
             log_start: entry.fetch.log_start,
             cannot_append: entry.fetch.cannot_append,
             set_aside: entry.fetch.set_aside,
-            is_new: entry.fetch.is_new,
+            is_displaced: entry.fetch.is_displaced,
             told: entry.sent_offsets.map(|sent| (sent.high_watermark, sent.log_start)),
             // The marks are the high watermark and the log start offset.
             marks_may_wait: entry.offset_update != OffsetUpdate::Due,

@@ -55,7 +55,7 @@ fn fetch(position: i64) -> FetchState {
         position: Offset(position),
         last_epoch: None,
         set_aside: None,
-        is_new: false,
+        is_displaced: false,
         log_start: Offset(0),
         generation: 1,
     }

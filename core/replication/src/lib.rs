@@ -52,6 +52,7 @@ mod consumer;
 mod damage;
 mod damaged_replica;
 mod deletion;
+mod displaced;
 mod effect;
 mod event;
 mod fetch_response;
@@ -70,7 +71,6 @@ mod lifecycle;
 mod list_offsets;
 mod log_end;
 mod metadata;
-mod new_directories;
 mod outcome;
 mod pipelining;
 #[cfg(test)]
@@ -108,6 +108,7 @@ pub use config::ReplicaConfig;
 pub use consumer::{ConsumerFetch, ConsumerFetchResult};
 pub use damage::{ReplicaDamage, Severity};
 pub use deletion::Deletion;
+pub use displaced::{MissingLogs, Release, ReleaseScope};
 pub use effect::{Effect, IsrProposal, IsrResponse, StreamId};
 pub use event::{IsrDecision, ReplicaEvent};
 pub use follower::{FetchResponse, FetchState, Fetched, LeaderBounds, Next};
@@ -122,7 +123,6 @@ pub use lifecycle::{
 };
 pub use list_offsets::{EpochEndResult, ListOffsetsResult, OffsetLookup, OffsetSpec};
 pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, ReplicaMetadata, brokers_of};
-pub use new_directories::{NewDirectories, Release, ReleaseScope};
 pub use outcome::{
     Acks, Bounds, Divergence, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas,
     TransactionRefusal, Written,

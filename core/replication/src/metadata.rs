@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use minikafka_metadata::{BrokerRegistration, Image, PartitionState};
+use minikafka_metadata::{BrokerRegistration, Displacement, Image, PartitionState};
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 use minikafka_storage::LogConfig;
 
@@ -52,6 +52,8 @@ pub struct PartitionMetadata {
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader came from an unclean election and has not reported itself recovered yet.
     pub recovery: Recovery,
+    /// The replicas whose newest log is in another directory, and the last release.
+    pub displacement: Displacement,
 }
 
 /// `LeaderRecoveryState` of a partition.
@@ -85,6 +87,7 @@ impl From<&PartitionState> for PartitionMetadata {
             needed_by_reassignment: needed_by_reassignment(state),
             replicas: state.replicas.clone(),
             isr: state.isr_set(),
+            displacement: state.displacement.clone(),
             leader: state.leader,
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,

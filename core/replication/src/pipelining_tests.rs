@@ -47,6 +47,7 @@ fn elected(isr: &[i32]) -> (Replica, SimDisk) {
         leader_epoch: LeaderEpoch(0),
         partition_epoch: PartitionEpoch(0),
         recovery: Recovery::Recovered,
+        displacement: minikafka_metadata::Displacement::default(),
     };
     replica.metadata(
         NOW,

@@ -118,7 +118,16 @@ impl Role {
         let is_new_epoch = replica.partition_epoch.is_none() || metadata.leader_epoch > replica.leader_epoch;
         let leads = metadata.leader == Some(replica.broker_id);
         replica.has_unclean_leader = metadata.recovery == Recovery::Recovering;
-        if leads && replica.has_unclean_leader {
+        replica.release.clone_from(&metadata.displacement.release);
+        // A release clears it in the metadata, while this leader still has to act on its decision.
+        if is_new_epoch {
+            replica.final_log_end = metadata.displacement.final_log_end;
+        }
+        // Either an ISR change has told the controller, or another leader has made the matter moot.
+        if metadata.isr.len() > 1 || metadata.leader.is_some_and(|leader| leader != replica.broker_id) {
+            replica.has_given_up_records = false;
+        }
+        if leads && (replica.has_unclean_leader || metadata.displacement.contains(replica.broker_id)) {
             replica.distrust_if_superseded(out);
         }
         replica.apply_assignment(metadata, is_new_epoch);
@@ -193,6 +202,7 @@ impl Role {
             isr: metadata.isr.clone(),
             unclean,
             awaits_followers: replica.awaits_followers(),
+            is_displaced: replica.is_displaced && replica.is_read_only(),
         }));
 
         if !replica.is_read_only() {

@@ -96,12 +96,12 @@ pub enum SeededBug {
     OldTailCommitted,
     /// A leader that was paused, or has waited for its disk, counts that time as its followers' lag.
     OwnStallCountsAsLag,
-    /// A read-only leader chooses a successor (`succession.rs`) however many replicas are on new directories.
+    /// A read-only leader chooses a successor (`succession.rs`) however many replicas are displaced.
     NewLogsTakeOver,
     /// A read-only leader chooses a successor as soon as one replica has its directory back.
     FirstReturnedDirectoryTakesOver,
-    /// A leader that has waited for several directories goes on without the last, whatever the minimum ISR.
-    LastNewLogTakenForReplacedDisk,
+    /// A displaced leader trusts its followers to have every record, although the minimum ISR is 1.
+    SingleCopyIgnored,
     /// A copy that one leader has begun is continued with the compacted records of another.
     CopyContinuedFromAnotherLeader,
 }

@@ -191,7 +191,7 @@ impl Stream {
             position: Offset(self.logs[&index].copied),
             last_epoch: None,
             set_aside: None,
-            is_new: false,
+            is_displaced: false,
             log_start: Offset(0),
             generation: 1,
         };

@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use minikafka_metadata::{FinalLogEnd, PartitionRelease};
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Ticket};
 use minikafka_storage::{Appended, Log, SyncUpto};
 
@@ -71,13 +72,20 @@ pub(crate) struct ReplicaState {
     /// Whether the files may be an earlier state of this replica, such as a restored backup. Cleared once the
     /// replica is in sync. See [`Replica::mark_older_copy`](crate::Replica::mark_older_copy).
     pub(crate) is_older_copy: bool,
-    /// Set if the log is in a data directory that the broker had replaced with another. The text explains
+    /// Set if the log has had a newer version in another data directory. The text explains
     /// that to the operator if the replica is elected. See
     /// [`Replica::mark_superseded`](crate::Replica::mark_superseded).
     pub(crate) superseded: Option<String>,
-    /// Whether the broker has started without this log, which has not been in sync since.
-    /// See [`Replica::mark_new`](crate::Replica::mark_new).
-    pub(crate) is_new: bool,
+    /// Whether the replica's newest log was in another directory when this one was opened, and it has not been
+    /// in sync since. See `displaced.rs`.
+    pub(crate) is_displaced: bool,
+    /// Whether the controller has yet to learn that this leader goes on without records that may have been
+    /// committed.
+    pub(crate) has_given_up_records: bool,
+    /// The last time that the partition went on without such records.
+    pub(crate) release: Option<PartitionRelease>,
+    /// Where the partition's newest log ends, if its last leader has reported that.
+    pub(crate) final_log_end: Option<FinalLogEnd>,
     /// The records below this offset may have been restored from a copy. See
     /// [`Replica::mark_records_restored`](crate::Replica::mark_records_restored).
     pub(crate) restored_end: Offset,
@@ -137,7 +145,10 @@ impl ReplicaState {
             starts_assigned: false,
             is_older_copy: false,
             superseded: None,
-            is_new: false,
+            is_displaced: false,
+            has_given_up_records: false,
+            release: None,
+            final_log_end: None,
             restored_end: Offset::ZERO,
             has_unclean_leader: false,
             transaction_bug: None,

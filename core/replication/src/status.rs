@@ -10,9 +10,9 @@ use std::time::Duration;
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, PartitionEpoch};
 
 use crate::damage::Severity;
+use crate::displaced::MissingLogs;
 use crate::follower::Follower;
 use crate::leader::Leader;
-use crate::new_directories::NewDirectories;
 use crate::outcome::Bounds;
 use crate::progress::Progress;
 use crate::replica::{Availability, Replica, Role};
@@ -71,8 +71,8 @@ pub struct ReplicaStatus {
     pub offline_reason: Option<String>,
     /// On a leader: the storage error, if the last write failed because the disk is full.
     pub no_room: Option<String>,
-    /// On a leader: the new directories that keep it from going on. See [`Replica::awaited_directories`].
-    pub awaited_directories: Option<NewDirectories>,
+    /// On a leader: the directories that keep it from going on. See [`Replica::awaited_directories`].
+    pub awaited_directories: Option<MissingLogs>,
 }
 
 impl Replica {
@@ -133,7 +133,7 @@ impl ReplicaStatus {
         self.waiting_writes = leader.purgatory.len();
         self.no_room.clone_from(&leader.disk_full);
         self.awaited_directories = leader.describe_wait(replica);
-        let lacks_log = replica.is_new && replica.is_read_only();
+        let lacks_log = replica.is_displaced && replica.is_read_only();
         if let Some(directories) = &self.awaited_directories {
             self.offline_reason = Some(directories.to_string());
         } else if lacks_log || replica.severity() == Some(Severity::Superseded) {

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `Shortened` by a crash | Be longer, and not end in an earlier epoch |
 //! | `Outdated`: it may be an older copy | Be longer in that sense, or end in a later epoch |
-//! | `Superseded`: it is in a former data directory | Do the same, or reach the leader's log end |
+//! | `Superseded`: its newest version is in another directory | Do the same, or reach the leader's log end |
 //! | `ReadOnly`, or `Restored` by a repair | Reach the leader's log end |
 //! | `TailLost` | Also reach the offset at which the leader's log once ended |
 //!
@@ -31,7 +31,7 @@
 //!
 //! Two other modules adjust the wait. If the topic or the operator allows records to be lost, the leader
 //! waits for an absent broker for only one session (`absent_brokers.rs`). And no successor is chosen while
-//! too many brokers have started without their previous data directories (`new_directories.rs`).
+//! too many replicas have their newest logs in other directories (`displaced.rs`).
 
 use std::time::Duration;
 
@@ -157,7 +157,7 @@ impl Leader {
         let reported = replica.reported_end(fetch);
         self.reported_ends.insert(fetch.broker, reported);
         self.returned_at.entry(fetch.broker).or_insert(now);
-        self.record_new_log(replica, fetch.broker, fetch.is_new);
+        self.record_displacement(fetch.broker, fetch.is_displaced);
 
         let is_successor = self.isr.is_alone()
             && self.has_waited_for_reports(replica, now, severity)

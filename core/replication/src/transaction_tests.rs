@@ -61,6 +61,7 @@ impl Partition {
             leader_epoch: LeaderEpoch(epoch),
             partition_epoch: PartitionEpoch(epoch),
             recovery: Recovery::Recovered,
+            displacement: minikafka_metadata::Displacement::default(),
         };
         let metadata = ReplicaMetadata {
             partition,

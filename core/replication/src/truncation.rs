@@ -163,6 +163,7 @@ impl ReplicaState {
         let old_end = self.log.end_offset();
         let high_watermark = self.high_watermark;
         let restored = self.removes_restored_records(to);
+        let unclean = self.has_unclean_leader || (!restored && self.removes_released_records(to));
         let diverging_epoch = self.log.epochs().epoch_at(to);
         self.truncate_log(to, now, out)?;
 
@@ -179,7 +180,7 @@ impl ReplicaState {
                 diverging_epoch,
                 high_watermark,
                 below_high_watermark: new_end < high_watermark,
-                unclean: self.has_unclean_leader,
+                unclean,
                 restored,
                 leader_epoch: self.leader_epoch,
             }));
@@ -210,15 +211,28 @@ impl ReplicaState {
             None
         };
 
-        let may_be_committed = self.has_unclean_leader || self.removes_restored_records(to);
+        let may_be_committed =
+            self.has_unclean_leader || self.removes_released_records(to) || self.removes_restored_records(to);
         let truncated = self.log.cut(Cut { to, restart_at, high_watermark, may_be_committed }, now)?;
         self.restored_end = self.restored_end.min(self.log.end_offset());
         schedule_cleanup(truncated, out);
         Ok(())
     }
 
+    /// A crash leaves no trace of where the log ended. But a replica that has been in sync since a release had
+    /// dropped all that the release gave up, so any such record has been copied in since.
     fn removes_restored_records(&self, to: Offset) -> bool {
+        let has_rejoined = self.release.as_ref().is_some_and(|it| !it.not_rejoined.contains(&self.broker_id));
         to.max(self.log.start_offset()) < self.restored_end
+            || (has_rejoined && self.removes_released_records(to))
+    }
+
+    /// Whether the records from `to` on were written before the partition was last released.
+    fn removes_released_records(&self, to: Offset) -> bool {
+        let Some(release) = &self.release else { return false };
+        let first_removed = to.max(self.log.start_offset());
+        first_removed < self.log.end_offset()
+            && self.log.epochs().epoch_at(first_removed).is_some_and(|epoch| epoch < release.leader_epoch)
     }
 
     /// Empties a log that ends where the leader's starts and has an uncommitted tail from an earlier epoch.

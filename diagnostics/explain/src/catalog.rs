@@ -152,12 +152,12 @@ catalog! {
         zh_fix: "停止误启动的节点；参见 docs/operating/lost-quorum.md 中的“A second cluster”。",
     }
     OlderRelease = "older_release" in Nodes for Cause::OlderRelease {
-        summary: "A node runs a release before 0.7.0",
+        summary: "A node runs a release before 0.8.0",
         effect: "The upgraded nodes do not connect to it.",
-        fix: "Roll the cluster to 0.7.0 first, or stop all nodes and start them with the new release.",
-        zh: "有节点运行的版本早于 0.7.0",
+        fix: "Roll the cluster to 0.8.0 first, or stop all nodes and start them with the new release.",
+        zh: "有节点运行的版本早于 0.8.0",
         zh_effect: "已升级的节点不会连接它。",
-        zh_fix: "先将集群滚动升级到 0.7.0，或停止所有节点后再以新版本启动。",
+        zh_fix: "先将集群滚动升级到 0.8.0，或停止所有节点后再以新版本启动。",
     }
     DuplicateNode = "duplicate_node" in Nodes for Cause::DuplicateNode {
         summary: "Two processes use one node id",

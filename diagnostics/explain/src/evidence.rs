@@ -7,7 +7,7 @@
 //! The types are modelled on Kafka's responses, such as Metadata, ListOffsets and DescribeGroups, so that
 //! both collectors can fill them in. Times are ages or durations in milliseconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use minikafka_model::BrokerId;
 use minikafka_model::group_progress::{GroupProgress, GroupReports};
@@ -56,8 +56,6 @@ pub struct Evidence {
     /// One entry for each broker that reports it.
     pub disks: Vec<DiskEvidence>,
     pub topics: BTreeMap<String, TopicEvidence>,
-    /// The topics that a broker knows to have lost committed records, or that may have.
-    pub topics_with_losses: BTreeSet<String>,
     /// What the brokers remember of their replicas.
     pub histories: Vec<ReplicaHistory>,
     pub groups: GroupReports,
@@ -123,8 +121,7 @@ pub struct Gap {
 
 impl Evidence {
     pub(crate) fn has_dropped_records(&self, topic: &str) -> bool {
-        self.topics_with_losses.contains(topic)
-            || self.histories.iter().any(|it| it.topic == topic && !it.losses.is_empty())
+        self.histories.iter().any(|it| it.topic == topic && !it.losses.is_empty())
     }
 
     /// Whether the problem only delays a write briefly.

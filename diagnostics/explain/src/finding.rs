@@ -47,8 +47,7 @@ pub struct Finding {
     pub caused_by: Option<String>,
     /// The index in [`Findings::incidents`] of the incident that it belongs to.
     pub incident: Option<usize>,
-    /// Whether `seen` is the verdict. Nodes of 0.7.0 do not say so.
-    #[serde(default)]
+    /// Whether `seen` is the verdict.
     pub is_verdict: bool,
     /// The Chinese texts.
     pub zh: Translation,
@@ -80,9 +79,8 @@ pub struct Incident {
     /// How many of the subject's partitions it is known to hit, outside the internal topics.
     #[serde(default)]
     pub partitions: usize,
-    /// The Chinese texts. Nodes of 0.7.0 have none.
-    #[serde(default)]
-    pub zh: Option<IncidentTranslation>,
+    /// The Chinese texts.
+    pub zh: IncidentTranslation,
 }
 
 /// The texts of an [`Incident`] in Chinese.
@@ -115,7 +113,6 @@ pub struct Remark {
 }
 
 impl Remark {
-    pub const LOSSES: &str = "losses";
     pub const PARTITIONS: &str = "partitions";
     pub const LAST_RECORD: &str = "last_record";
     pub const TRANSACTIONAL_IDS: &str = "transactional_ids";

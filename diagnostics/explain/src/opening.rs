@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::catalog::Code;
 use crate::cause::Cause;
-use crate::finding::{Finding, Findings, Incident, NotChecked, Remark, Severity};
+use crate::finding::{Finding, Findings, Incident, NotChecked, Severity};
 use crate::stage::Stage;
 use crate::subject::{EvidenceKind, Subject};
 
@@ -185,15 +185,6 @@ impl Findings {
         self.opening.as_ref().and(self.in_reading_order().next())
     }
 
-    /// The remark on topics that may have lost records, unless a finding says more.
-    pub fn untold_losses(&self) -> Option<&str> {
-        if self.findings.iter().any(Finding::may_be_committed_loss) {
-            None
-        } else {
-            self.remark(Remark::LOSSES)
-        }
-    }
-
     /// The gaps that could have led to another answer. If the user has described a symptom, `concerns` selects the
     /// steps that could confirm it.
     pub fn relevant_gaps(&self, concerns: impl Fn(Stage) -> bool) -> Vec<&NotChecked> {
@@ -241,7 +232,6 @@ impl Findings {
         self.checked
             .iter()
             .copied()
-            .filter(|step| *step != Stage::Replicate || self.untold_losses().is_none())
             .filter(|step| self.in_reading_order().all(|note| note.step != *step))
             .collect()
     }

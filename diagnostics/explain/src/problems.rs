@@ -56,7 +56,7 @@ pub fn internal_topic_problems(reports: &[NodeReport]) -> Vec<Problem> {
 fn cluster_problems(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut problems = view.problems();
     problems.extend(view.voter_problems());
-    problems.extend(new_directory_problems(view));
+    problems.extend(directory_problems(view));
     problems.extend(absent_broker_problem(view));
 
     for (id, broker) in &view.brokers {
@@ -119,19 +119,21 @@ fn distinct<'a>(ids: impl Iterator<Item = &'a i32>) -> Vec<i32> {
     Vec::from_iter(BTreeSet::from_iter(ids.copied()))
 }
 
-/// Reports the partitions that wait because brokers have started on new data directories. One problem lists
-/// the partitions in which every replica is on a new directory, and another lists the remaining ones.
-fn new_directory_problems(view: &ClusterView<'_>) -> Vec<Problem> {
-    let describe = |is_every_replica: bool| {
-        let is_wanted =
-            |wait: &AwaitedDirectories| wait.absent.is_empty() && wait.is_every_replica == is_every_replica;
+/// Reports the partitions that wait because brokers have started on other data directories. They are grouped by
+/// whether that is true of every replica, and by whether all of those directories are new.
+fn directory_problems(view: &ClusterView<'_>) -> Vec<Problem> {
+    let describe = |(is_every_replica, are_new): (bool, bool)| {
+        let is_wanted = |wait: &AwaitedDirectories| {
+            wait.absent.is_empty()
+                && wait.is_every_replica == is_every_replica
+                && wait.on_old_directories.is_empty() == are_new
+        };
         let (partitions, waiting) = waiting_partitions(view, is_wanted)?;
         let brokers = distinct(waiting.iter().flat_map(|wait| &wait.brokers));
-        let condition = Condition::AwaitsDirectories { partitions, brokers, is_every_replica };
+        let condition = Condition::AwaitsDirectories { partitions, brokers, is_every_replica, are_new };
         Some(Problem::of_cluster(Cause::ReplicaOffline, condition))
     };
-    let (every_replica, some_replicas) = (true, false);
-    [every_replica, some_replicas].into_iter().filter_map(describe).collect()
+    [(true, true), (false, true), (true, false), (false, false)].into_iter().filter_map(describe).collect()
 }
 
 /// Describes the health of the nodes. `leaderless` names the partitions without a leader.

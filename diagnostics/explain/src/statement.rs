@@ -159,11 +159,13 @@ pub(crate) enum Condition {
         empty: Vec<i32>,
         absent: Vec<i32>,
     },
-    /// These brokers have started on new data directories.
+    /// These brokers have their newest logs in other data directories than those that they run on.
     AwaitsDirectories {
         partitions: Vec<String>,
         brokers: Vec<i32>,
         is_every_replica: bool,
+        /// Whether all run on new directories, and none on a former one or an older copy.
+        are_new: bool,
     },
     Leaderless {
         partitions: Vec<String>,

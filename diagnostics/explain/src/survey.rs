@@ -18,8 +18,6 @@ pub struct Survey {
     /// Whether the collector's own network may be at fault: it has found no quorum, and its connections to
     /// the missing nodes get no answer at all, not even a refusal.
     pub may_be_cut_off: bool,
-    /// The name of the listener at which the nodes reach the brokers.
-    pub listener: Option<String>,
     pub brokers: BTreeMap<BrokerId, RegisteredBroker>,
     /// The nodes that do not respond, and whose address is not to blame.
     pub(crate) silent: Vec<Node>,
@@ -40,7 +38,9 @@ pub struct Survey {
 
 #[derive(Debug, Clone, Default)]
 pub struct RegisteredBroker {
-    /// The broker's `host:port` on [`Survey::listener`].
+    /// The name of the listener on which the broker serves other nodes.
+    pub listener: Option<String>,
+    /// Its `host:port` on that listener.
     pub address: Option<String>,
     pub has_replicas: bool,
 }

@@ -1,7 +1,6 @@
 //! Merges the steps that each node recorded for a traced write, and reports how far each batch got.
 //!
-//! Several batches can share a trace id, so a step counts only for the batch whose offset it names. The steps
-//! of release 0.7.0 name none. They are listed, but prove nothing about a batch.
+//! Several batches can share a trace id, so a step counts only for the batch whose offset it names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -78,8 +77,6 @@ enum Progress {
     NotFollowed {
         broker: BrokerId,
     },
-    /// The steps after the append do not name their batch.
-    OlderRelease,
     /// The leader did not respond, or has forgotten the append.
     AppendMissing,
 }
@@ -234,18 +231,11 @@ impl AppendedBatch<'_> {
             return Progress::Committed;
         }
 
-        let Some(Step {
-            node: Node::Broker(leader),
-            offset,
-            what: StepKind::Appended { isr, followed, .. },
-            ..
-        }) = self.appends().last()
+        let Some(Step { node: Node::Broker(leader), what: StepKind::Appended { isr, followed, .. }, .. }) =
+            self.appends().last()
         else {
             return Progress::AppendMissing;
         };
-        if offset.is_none() {
-            return Progress::OlderRelease;
-        }
         if !followed {
             return Progress::NotFollowed { broker: *leader };
         }
@@ -327,9 +317,6 @@ impl fmt::Display for Progress {
                 f,
                 "has an unknown outcome: broker {broker} has lost the leadership, or has stopped tracing it"
             ),
-            Progress::OlderRelease => {
-                f.write_str("has an unknown outcome: the steps from an older release do not name their batch")
-            }
             Progress::AppendMissing => f.write_str("has an unknown outcome: steps of its leader are missing"),
         }
     }
@@ -543,19 +530,6 @@ mod tests {
               idempotence can duplicate it."
             ]
         );
-    }
-
-    #[test]
-    fn steps_without_an_offset_prove_nothing() {
-        let of_older_release = |step: Step| Step { offset: None, ..step };
-
-        let older_leader = merge(stored(1, 5).into_iter().map(of_older_release).collect(), &[]);
-        assert_eq!(progress(&older_leader), [Progress::OlderRelease]);
-        assert!(!older_leader.complete);
-
-        let follower = of_older_release(replicated(2, 5));
-        assert!(merge([stored(1, 5), vec![follower.clone()]].concat(), &[]).complete);
-        assert!(!merge(vec![refused(3, "NOT_LEADER_OR_FOLLOWER"), follower], &[]).complete);
     }
 
     #[test]

@@ -75,6 +75,7 @@ pub(crate) fn broker_condition(id: i32, change: impl Fn(&mut BrokerDiagnostics))
         id: BrokerId(id),
         fenced: false,
         is_applying_metadata: false,
+        applied_offset: None,
         controller_silence_ms: Some(0),
         metadata_offset: None,
         partition: None,
@@ -151,8 +152,12 @@ fn health_names_the_worst_problem() {
 
 #[test]
 fn a_partition_that_waits_for_a_directory_is_not_healthy() {
-    let wait =
-        minikafka_report::AwaitedDirectories { brokers: vec![1], is_every_replica: true, absent: Vec::new() };
+    let wait = minikafka_report::AwaitedDirectories {
+        brokers: vec![1],
+        on_old_directories: Vec::new(),
+        is_every_replica: true,
+        absent: Vec::new(),
+    };
     let condition = broker_condition(1, |it| {
         it.service.awaited_directories = [("lab:0".to_owned(), wait.clone())].into();
     });

@@ -15,6 +15,7 @@ mod disk_evidence;
 mod events;
 mod group;
 mod log_evidence;
+mod metadata_progress;
 mod node;
 mod node_client;
 pub mod node_name;
@@ -40,6 +41,7 @@ pub use log_evidence::{
     CleanupSettings, CompactionSettings, IsrDepartures, LogEvidence, LogPosition, OffsetSample, RecordAges,
     Segments,
 };
+pub use metadata_progress::MetadataProgress;
 pub use node::{
     AddressFault, AddressFaultKind, AutoCreation, AwaitedDirectories, BrokerDiagnostics, BrokerLiveness,
     ControllerDiagnostics, Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics,

@@ -100,8 +100,10 @@ pub struct BrokerDiagnostics {
     /// Whether it is applying that response, and reads no other until it is done.
     #[serde(default)]
     pub is_applying_metadata: bool,
-    /// The last metadata offset applied.
+    /// The offset of the last metadata that it has received.
     pub metadata_offset: Option<MetadataOffset>,
+    /// The offset of the last metadata that its replicas have, with all logs created. Release 0.8.0 leaves it out.
+    pub applied_offset: Option<MetadataOffset>,
     /// The queried partition in the broker's metadata.
     pub partition: Option<PartitionDiagnostics>,
     /// Its replica of the partition.
@@ -181,8 +183,11 @@ pub struct ServiceDiagnostics {
 /// Why a partition waits although it has a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedDirectories {
-    /// The brokers that have started without the partition's log.
+    /// The brokers whose newest log of the partition is in another directory.
     pub brokers: Vec<i32>,
+    /// Those of `brokers` that run on a former directory or an older copy. The others have started on new ones.
+    #[serde(default)]
+    pub on_old_directories: Vec<i32>,
     /// Whether no replica has kept its directory.
     pub is_every_replica: bool,
     /// The brokers that are absent, and so cannot report their logs.

@@ -21,7 +21,7 @@ pub trait NodeClient: Sync {
         None
     }
 
-    /// The name of the listener at which the nodes reach the brokers.
+    /// The asking node's `inter.broker.listener.name`.
     fn broker_listener(&self) -> Option<String> {
         None
     }

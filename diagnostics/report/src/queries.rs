@@ -22,9 +22,8 @@ pub enum BrokerQuery {
     Group(String),
     /// Returns [`BrokerClients`](crate::BrokerClients).
     ///
-    /// The value is always true, and the broker ignores it. It keeps the JSON form `{"clients":true}`, which
-    /// release 0.7.0 expects. A unit variant would be encoded as the string `"clients"`.
-    Clients(bool),
+    /// Release 0.8.0 requires the value `true`. This one ignores it, and accepts `null` too.
+    Clients(Option<bool>),
     /// Returns [`CoordinatedGroups`] with the broker's groups. `group` selects one group, and `topic` selects
     /// those that read that topic.
     Groups { group: Option<String>, topic: Option<String> },
@@ -79,11 +78,11 @@ pub struct LedLogs {
     pub clients: Vec<ClientEvidence>,
     /// The state of the broker's disk.
     pub disk: Option<DiskEvidence>,
-    /// The topics that the broker knows to have lost committed records, or that may have. Nodes of 0.7.0 send
-    /// and read only this, and not `histories`.
+    /// The topics that the broker knows to have lost committed records, or that may have. Release 0.8.0
+    /// requires the field. This one reads only `histories`.
+    #[serde(default)]
     pub topics_with_losses: Vec<String>,
     /// What has happened to the broker's replicas of the wanted topics, whether or not it leads them.
-    #[serde(default)]
     pub histories: Vec<ReplicaHistory>,
     /// The past failures in the wanted topics and the offsets topic, including partitions that the broker no
     /// longer leads.

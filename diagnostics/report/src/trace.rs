@@ -21,8 +21,7 @@ pub struct Step {
     /// The topic's name.
     pub topic: String,
     pub partition: i32,
-    /// The base offset of the step's batch. It is `None` before the append, for a controller's step, and in
-    /// the steps of release 0.7.0.
+    /// The base offset of the step's batch. It is `None` before the append, and for a controller's step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<Offset>,
     /// The kind of step and its details.

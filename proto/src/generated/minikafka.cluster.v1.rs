@@ -18,6 +18,9 @@ pub struct Caller {
     /// the id (16 bytes) and the time (i64) of its founding; empty if it has none
     #[prost(bytes = "bytes", tag = "7")]
     pub founding: ::prost::bytes::Bytes,
+    /// such as 0.9.0; empty from 0.8.0
+    #[prost(string, tag = "8")]
+    pub release: ::prost::alloc::string::String,
 }
 /// In every response. With NOT_CONTROLLER it names the active controller and its endpoint, if known.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -76,8 +79,17 @@ pub struct RegisterBrokerRequest {
     /// when a running broker last wrote to the directory
     #[prost(int64, optional, tag = "10")]
     pub last_ran_ms: ::core::option::Option<i64>,
+    /// absent if the directory's list is damaged
+    #[prost(message, optional, tag = "11")]
+    pub stored_incarnations: ::core::option::Option<StoredIncarnations>,
     #[prost(message, optional, tag = "30")]
     pub history: ::core::option::Option<BrokerHistory>,
+}
+/// The incarnations that have stored their ids in a log directory, oldest first.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredIncarnations {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// The last metadata that a broker applied. If the quorum has lost it, the response is OFFSET_OUT_OF_RANGE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -137,6 +149,21 @@ pub struct HeartbeatRequest {
     /// its disk ignores letter case in names
     #[prost(bool, tag = "12")]
     pub ignores_case: bool,
+    /// in a controlled shutdown
+    #[prost(message, repeated, tag = "13")]
+    pub final_log_ends: ::prost::alloc::vec::Vec<FinalLogEnd>,
+}
+/// The end of a log that the broker has led last, and could commit to alone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinalLogEnd {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int32, optional, tag = "3")]
+    pub last_epoch: ::core::option::Option<i32>,
+    #[prost(int64, tag = "4")]
+    pub offset: i64,
 }
 /// A reading of the active controller's monotonic clock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -192,6 +219,9 @@ pub struct AlterPartitionItem {
     pub new_isr: ::prost::alloc::vec::Vec<IsrMember>,
     #[prost(bool, tag = "6")]
     pub recovering: bool,
+    /// the partition goes on without records that may have been committed
+    #[prost(bool, tag = "7")]
+    pub releases: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterPartitionRequest {

@@ -35,6 +35,9 @@ pub struct Hello {
     /// the same, but only from one with one of these directories
     #[prost(bytes = "bytes", repeated, tag = "13")]
     pub forced_over: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// such as 0.9.0; empty from 0.8.0
+    #[prost(string, tag = "14")]
+    pub release: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {

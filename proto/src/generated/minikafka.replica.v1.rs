@@ -14,6 +14,9 @@ pub struct Hello {
     pub broker_epoch: i64,
     #[prost(uint32, tag = "6")]
     pub fetcher_id: u32,
+    /// such as 0.9.0; empty from 0.8.0
+    #[prost(string, tag = "7")]
+    pub release: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchPartition {
@@ -46,7 +49,7 @@ pub struct FetchPartition {
     /// and the offset after that record
     #[prost(int64, tag = "11")]
     pub set_aside_end_offset: i64,
-    /// the broker has started without this log, which has not been in sync since
+    /// the replica's newest log is in another directory
     #[prost(bool, tag = "12")]
     pub is_new_log: bool,
 }
@@ -120,7 +123,7 @@ pub struct TracedBatch {
     pub trace_id: ::prost::bytes::Bytes,
     #[prost(int64, tag = "2")]
     pub last_offset: i64,
-    /// absent from a leader of 0.7.0
+    /// always set; optional, so that 0.8.0 receives an offset of 0
     #[prost(int64, optional, tag = "3")]
     pub base_offset: ::core::option::Option<i64>,
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use minikafka_model::config::{Resolved, keys};
 use minikafka_model::{DirectoryId, Founding};
+use minikafka_storage::Disk;
 use parking_lot::Mutex;
 
 /// The file that an operator creates in a data directory to force its registration.
@@ -57,8 +58,8 @@ pub fn forced_over(config: &Resolved) -> io::Result<Vec<DirectoryId>> {
 }
 
 /// Whether the operator lets this directory take its node id back from a successor.
-pub fn is_registration_forced(directory: &Path) -> bool {
-    directory.join(FORCE_REGISTRATION_FILE).exists()
+pub fn is_registration_forced(disk: &dyn Disk, directory: &Path) -> bool {
+    disk.exists(&directory.join(FORCE_REGISTRATION_FILE)).unwrap_or(false)
 }
 
 /// Like [`is_registration_forced`], and removes the marker file, so that it does not still apply when the
@@ -66,12 +67,12 @@ pub fn is_registration_forced(directory: &Path) -> bool {
 ///
 /// # Errors
 /// The file cannot be removed.
-pub fn take_forced_registration(directory: &Path) -> io::Result<bool> {
-    if !is_registration_forced(directory) {
+pub fn take_forced_registration(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+    if !is_registration_forced(disk, directory) {
         return Ok(false);
     }
     let path = directory.join(FORCE_REGISTRATION_FILE);
-    std::fs::remove_file(&path).map_err(|error| {
+    disk.remove_file(&path).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot remove {}: {error}", path.display()))
     })?;
     tracing::warn!("removed {}: this process may take its node id back from a successor", path.display());

@@ -27,10 +27,12 @@ use bytes::Bytes;
 use minikafka_model::WallMs;
 use minikafka_storage::{DirEntry, Disk, File, OpenMode};
 use parking_lot::Mutex;
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use crate::io_monitor::{IoKind, IoMonitor};
-use crate::os_disk::{OsDisk, OsFile};
+use crate::os_disk::OsDisk;
+use crate::os_file::OsFile;
 use crate::platform::sync_file_system;
 
 /// How many times an open closes an idle file and retries, when the process is out of descriptors. One retry
@@ -40,6 +42,7 @@ const OPEN_RETRIES: usize = 16;
 /// The operating system's disk, with a limit on the descriptors that idle files hold.
 #[derive(Clone)]
 pub struct DescriptorCache {
+    disk: OsDisk,
     capacity: usize,
     registry: Arc<Mutex<Registry>>,
     /// Set when busy files or concurrent opens have exceeded the capacity. The next operation on a file then
@@ -63,8 +66,14 @@ struct Registry {
 
 impl DescriptorCache {
     /// Creates a disk that exceeds `capacity` descriptors only for files that are in use or unlinked.
-    pub fn new(capacity: usize) -> DescriptorCache {
-        DescriptorCache { capacity, registry: Arc::default(), over_capacity: Arc::default(), monitor: None }
+    pub fn new(disk: OsDisk, capacity: usize) -> DescriptorCache {
+        DescriptorCache {
+            disk,
+            capacity,
+            registry: Arc::default(),
+            over_capacity: Arc::default(),
+            monitor: None,
+        }
     }
 
     /// Reports every operation to `monitor`, under the current name of its file.
@@ -97,7 +106,7 @@ impl DescriptorCache {
         self.shrink_to(self.capacity.saturating_sub(1));
         let mut retries = 0..OPEN_RETRIES;
         loop {
-            match self.run(IoKind::Open, path, || OsFile::open(path, mode)) {
+            match self.run(IoKind::Open, path, || self.disk.open_file(path, mode)) {
                 Err(error)
                     if is_out_of_descriptors(&error)
                         && retries.next().is_some()
@@ -217,7 +226,8 @@ impl Disk for DescriptorCache {
         let device = identity.device;
         // Keep one directory open on each device, for the fallback in `CachedFile::sync`.
         if let Entry::Vacant(entry) = registry.file_systems.entry(device)
-            && let Some(Ok(directory)) = path.parent().map(std::fs::File::open)
+            && let Some(Ok(directory)) =
+                path.parent().map(|parent| self.disk.open_with(parent, OFlags::RDONLY))
             && directory.metadata().is_ok_and(|metadata| metadata.dev() == device)
         {
             entry.insert(Arc::new(directory));
@@ -239,39 +249,41 @@ impl Disk for DescriptorCache {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.unlink_or_rename(to, Some(from), || self.run(IoKind::Rename, from, || OsDisk.rename(from, to)))
+        self.unlink_or_rename(to, Some(from), || {
+            self.run(IoKind::Rename, from, || self.disk.rename(from, to))
+        })
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.unlink_or_rename(path, None, || self.run(IoKind::Remove, path, || OsDisk.remove_file(path)))
+        self.unlink_or_rename(path, None, || self.run(IoKind::Remove, path, || self.disk.remove_file(path)))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.unlink_or_rename(path, None, || self.run(IoKind::Remove, path, || OsDisk.remove_dir(path)))
+        self.unlink_or_rename(path, None, || self.run(IoKind::Remove, path, || self.disk.remove_dir(path)))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.run(IoKind::Inspect, dir, || OsDisk.list(dir))
+        self.run(IoKind::Inspect, dir, || self.disk.list(dir))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.run(IoKind::Inspect, path, || OsDisk.exists(path))
+        self.run(IoKind::Inspect, path, || self.disk.exists(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.run(IoKind::Open, path, || OsDisk.create_dir(path))
+        self.run(IoKind::Open, path, || self.disk.create_dir(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.run(IoKind::Sync, dir, || OsDisk.sync_dir(dir))
+        self.run(IoKind::Sync, dir, || self.disk.sync_dir(dir))
     }
 
     fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.run(IoKind::Inspect, from, || OsDisk.copy_modified(from, to))
+        self.run(IoKind::Inspect, from, || self.disk.copy_modified(from, to))
     }
 
     fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
-        self.run(IoKind::Inspect, path, || OsDisk.modified(path))
+        self.run(IoKind::Inspect, path, || self.disk.modified(path))
     }
 }
 
@@ -439,7 +451,7 @@ mod tests {
 
     #[test]
     fn closed_files_follow_renames_and_outlive_their_names() -> io::Result<()> {
-        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(1));
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(OsDisk::BY_PATH, 1));
         let at = |name: &str| root.path().join(name);
         let names = ["t-1/a", "t-1.x/a", "t-10/a", "source", "replaced", "removed", "gone/a", "last"];
         let files = names.map(|name| create(&disk, &at(name), name).expect("a new file"));
@@ -464,7 +476,7 @@ mod tests {
 
     #[test]
     fn a_file_replaced_from_outside_is_reported_missing() -> io::Result<()> {
-        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(1));
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(OsDisk::BY_PATH, 1));
         let (a, b) = (root.path().join("a"), root.path().join("b"));
         let file = create(&disk, &a, "a")?;
         create(&disk, &b, "b")?;
@@ -487,7 +499,8 @@ mod tests {
     #[test]
     fn a_later_sync_repeats_the_error_of_a_failed_one() -> io::Result<()> {
         // This device cannot be synced.
-        let file = DescriptorCache::new(1).open(Path::new("/dev/null"), OpenMode::ReadWrite)?;
+        let file =
+            DescriptorCache::new(OsDisk::BY_PATH, 1).open(Path::new("/dev/null"), OpenMode::ReadWrite)?;
         let [first, second] = [(); 2].map(|()| file.sync().expect_err("no regular file").to_string());
         assert_eq!(second, format!("an earlier sync of this file failed: {first}"));
         Ok(())
@@ -495,7 +508,7 @@ mod tests {
 
     #[test]
     fn an_exceeded_capacity_is_restored_without_another_open() -> io::Result<()> {
-        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(2));
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(OsDisk::BY_PATH, 2));
         let files = ["a", "b", "c", "d"].map(|it| create(&disk, &root.path().join(it), it).expect("a file"));
         let cached: Vec<_> = disk.registry.lock().by_path.values().filter_map(Weak::upgrade).collect();
         let busy = cached.iter().map(|file| file.descriptor()).collect::<io::Result<Vec<_>>>()?;
@@ -508,7 +521,7 @@ mod tests {
 
     #[test]
     fn writes_race_with_renames_and_evictions() -> io::Result<()> {
-        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(2));
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(OsDisk::BY_PATH, 2));
         let dir = |n: u32| root.path().join(n.to_string());
         let files = (0..12).map(|n| create(&disk, &dir(0).join(n.to_string()), ""));
         let files = files.collect::<io::Result<Vec<_>>>()?;

@@ -1,10 +1,12 @@
 //! Locks a directory for one process with a `.lock` file, as Kafka does.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::FlockOperation;
+use rustix::fs::{FlockOperation, OFlags};
+
+use crate::OsDisk;
 
 /// Name of the lock file.
 pub const LOCK_FILE: &str = ".lock";
@@ -35,6 +37,7 @@ pub enum DirLockError {
 #[derive(Debug)]
 pub struct DirLock {
     file: File,
+    disk: OsDisk,
 }
 
 impl Drop for DirLock {
@@ -51,9 +54,8 @@ impl DirLock {
     /// Another process holds the lock, or an I/O operation fails.
     pub fn take(dir: &Path) -> Result<DirLock, DirLockError> {
         let failed = |source| DirLockError::Failed { dir: dir.to_owned(), source };
-        let mut options = OpenOptions::new();
-        let options = options.read(true).write(true).create(true).truncate(false);
-        let mut file = options.open(dir.join(LOCK_FILE)).map_err(failed)?;
+        let disk = OsDisk::within(dir).map_err(failed)?;
+        let mut file = disk.open_with(&dir.join(LOCK_FILE), OFlags::RDWR | OFlags::CREATE).map_err(failed)?;
         let locked = rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive);
         if locked == Err(rustix::io::Errno::WOULDBLOCK) {
             let mut text = String::new();
@@ -65,7 +67,12 @@ impl DirLock {
         file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
         // Ignore a failure. The pid is only for an error message, and a node must start on a full disk.
         let _ = writeln!(file, "{}", std::process::id());
-        Ok(DirLock { file })
+        Ok(DirLock { file, disk })
+    }
+
+    /// The disk that keeps to the locked directory.
+    pub fn disk(&self) -> &OsDisk {
+        &self.disk
     }
 }
 

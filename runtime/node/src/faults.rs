@@ -15,6 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use crate::OsDisk;
 use crate::disk_faults::{self, Volumes};
 use crate::link_rate::{Direction, LinkRate};
 
@@ -211,17 +212,17 @@ impl Faults {
     }
 
     /// Returns the disk for a locked data directory: `disk` itself or, if fault injection is `enabled`, a
-    /// layer around it that [`DiskFaults`](crate::DiskFaults) controls.
-    pub fn disk(&self, disk: Arc<dyn Disk>, directory: &Path, enabled: bool) -> Arc<dyn Disk> {
+    /// layer around it that [`DiskFaults`](crate::DiskFaults) controls. `real` is the disk underneath.
+    pub fn disk(&self, disk: Arc<dyn Disk>, real: &OsDisk, directory: &Path, enabled: bool) -> Arc<dyn Disk> {
         if enabled {
-            match self.volumes.wrap(Arc::clone(&disk), directory) {
+            match self.volumes.wrap(Arc::clone(&disk), real, directory) {
                 Ok(layer) => return layer,
                 Err(error) => {
                     tracing::warn!("disk faults are unavailable in {}: {error}", directory.display())
                 }
             }
         }
-        if let Err(error) = disk_faults::disable(directory) {
+        if let Err(error) = disk_faults::disable(real, directory) {
             tracing::warn!("cannot remove the disk faults of {}: {error}", directory.display());
         }
         disk

@@ -3,6 +3,7 @@
 //!
 //! This crate depends on neither role. All `unsafe` code of the workspace is in [`platform`].
 
+mod broker_listeners;
 mod certificates;
 mod clock;
 mod cluster_identity;
@@ -28,6 +29,7 @@ mod log_rotation;
 mod metrics;
 pub mod net;
 mod os_disk;
+mod os_file;
 mod panics;
 mod placeholders;
 pub mod platform;
@@ -44,6 +46,7 @@ mod version;
 mod volume;
 mod warning_limiter;
 
+pub use broker_listeners::UnusableListener;
 pub use certificates::{CertificateAuthority, CertificateError};
 pub use clock::{Clock, ClockOffset};
 pub use cluster_identity::{ClusterIdentity, forced_over, is_registration_forced, take_forced_registration};
@@ -68,9 +71,9 @@ pub use load_config::{
     load_config_texts, may_be_empty,
 };
 pub use log_output::{flush_log, rotate_log};
-pub use log_rotation::{ROTATED_LOG_VARIABLE, rotate_if_full, rotated_logs};
+pub use log_rotation::{rotate_if_full, rotated_logs};
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
-pub use os_disk::OsDisk;
+pub use os_disk::{DirectoryReplaced, OsDisk};
 pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds, start_malloc_trimmer};
 pub use proxy::Proxy;

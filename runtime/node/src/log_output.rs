@@ -9,7 +9,7 @@
 //! briefly only when the queue is half full. When the queue is full, lines are dropped and counted.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::OsDisk;
 use crate::log_rotation::rotate_standard_streams;
 use crate::threads::spawn_named;
 
@@ -33,11 +34,14 @@ const RELAY_THREAD: &str = "log-output";
 
 static RELAY: LazyLock<io::Result<Relay>> = LazyLock::new(|| Relay::start(RotatedStdout));
 /// The file behind standard output, while this process rotates it. The lock is held during a rotation.
-static ROTATED_LOG: Mutex<Option<PathBuf>> = Mutex::new(None);
+static ROTATED_LOG: Mutex<Option<(OsDisk, PathBuf)>> = Mutex::new(None);
 
 /// Starts to rotate the file at `path`, to which standard output and standard error have been redirected.
 pub fn rotate_log(path: PathBuf) {
-    *ROTATED_LOG.lock() = Some(path);
+    match OsDisk::within(path.parent().unwrap_or(Path::new(""))) {
+        Ok(disk) => *ROTATED_LOG.lock() = Some((disk, path)),
+        Err(error) => drop(writeln!(io::stderr(), "cannot rotate {}: {error}", path.display())),
+    }
 }
 
 /// Waits until all log lines are written, or the output has made no progress for two seconds. A node calls
@@ -68,9 +72,9 @@ struct RotatedStdout;
 
 impl Write for RotatedStdout {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if let Some(path) = &*ROTATED_LOG.lock() {
+        if let Some((disk, path)) = &*ROTATED_LOG.lock() {
             // After a failure the line goes to the full file, and the next one tries again.
-            let _ = rotate_standard_streams(path);
+            let _ = rotate_standard_streams(disk, path);
         }
         io::stdout().write_all(line)?;
         Ok(line.len())

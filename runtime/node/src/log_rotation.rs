@@ -4,14 +4,15 @@
 //! depends on no other process. A supervisor that renamed the file would leave the node writing to the
 //! renamed one.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-/// The environment variable that asks a node to rotate the file to which its standard output and standard
-/// error are redirected. A command-line flag would keep an earlier release from starting.
-pub const ROTATED_LOG_VARIABLE: &str = "MINIKAFKA_ROTATED_LOG";
+use minikafka_storage::Disk;
+use rustix::fs::OFlags;
+
+use crate::OsDisk;
 
 /// A file of this size is full.
 const MAX_BYTES: i64 = 20 << 20;
@@ -26,7 +27,7 @@ pub fn rotated_logs(path: &Path) -> [PathBuf; 2] {
 ///
 /// # Errors
 /// The new file cannot be created, or a rename fails. The caller goes on with `current`, and may try again.
-pub fn rotate_if_full(path: &Path, current: impl AsFd) -> io::Result<Option<File>> {
+pub fn rotate_if_full(disk: &OsDisk, path: &Path, current: impl AsFd) -> io::Result<Option<File>> {
     if rustix::fs::fstat(current)?.st_size < MAX_BYTES {
         return Ok(None);
     }
@@ -34,26 +35,26 @@ pub fn rotate_if_full(path: &Path, current: impl AsFd) -> io::Result<Option<File
     // Create the new file before any rename, because this step fails without space or descriptors. Its name
     // does not end in `.tmp`, because a starting broker would remove it.
     let next_path = path.with_added_extension("next");
-    let next = OpenOptions::new().create(true).append(true).open(&next_path)?;
+    let next = disk.open_with(&next_path, OFlags::WRONLY | OFlags::CREATE | OFlags::APPEND)?;
 
     let [newer, older] = rotated_logs(path);
-    rename_if_present(&newer, &older)?;
-    rename_if_present(path, &newer)?;
-    fs::rename(next_path, path)?;
+    rename_if_present(disk, &newer, &older)?;
+    rename_if_present(disk, path, &newer)?;
+    disk.rename(&next_path, path)?;
     Ok(Some(next))
 }
 
 /// Rotates the file behind standard output and standard error, so that a panic reaches the new one too.
-pub(crate) fn rotate_standard_streams(path: &Path) -> io::Result<()> {
-    if let Some(next) = rotate_if_full(path, io::stdout())? {
+pub(crate) fn rotate_standard_streams(disk: &OsDisk, path: &Path) -> io::Result<()> {
+    if let Some(next) = rotate_if_full(disk, path, io::stdout())? {
         rustix::stdio::dup2_stderr(&next)?;
         rustix::stdio::dup2_stdout(&next)?;
     }
     Ok(())
 }
 
-fn rename_if_present(from: &Path, to: &Path) -> io::Result<()> {
-    match fs::rename(from, to) {
+fn rename_if_present(disk: &OsDisk, from: &Path, to: &Path) -> io::Result<()> {
+    match disk.rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
@@ -61,6 +62,7 @@ fn rename_if_present(from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::io::{Read, Write};
 
     use super::*;
@@ -83,9 +85,9 @@ mod tests {
         let mut current = File::create(&path).unwrap();
 
         for mark in 1..=4 {
-            assert!(rotate_if_full(&path, &current).unwrap().is_none());
+            assert!(rotate_if_full(&OsDisk::BY_PATH, &path, &current).unwrap().is_none());
             fill(&current, mark);
-            current = rotate_if_full(&path, &current).unwrap().expect("it is full");
+            current = rotate_if_full(&OsDisk::BY_PATH, &path, &current).unwrap().expect("it is full");
         }
         current.write_all(b"newest").unwrap();
 
@@ -102,7 +104,7 @@ mod tests {
         fill(&current, 1);
         fs::create_dir(directory.path().join("server.log.next")).unwrap();
 
-        assert!(rotate_if_full(&path, &current).is_err());
+        assert!(rotate_if_full(&OsDisk::BY_PATH, &path, &current).is_err());
         assert_eq!(mark_of(path), 1);
     }
 
@@ -114,7 +116,7 @@ mod tests {
         fill(&current, 1);
         fs::remove_file(&path).unwrap();
 
-        assert!(rotate_if_full(&path, &current).unwrap().is_some());
+        assert!(rotate_if_full(&OsDisk::BY_PATH, &path, &current).unwrap().is_some());
         assert!(path.exists());
     }
 }

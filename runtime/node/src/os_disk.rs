@@ -1,181 +1,296 @@
-//! The real file system behind the storage traits: positional I/O, explicit syncs and no caching.
+//! The real file system behind the storage traits.
+//!
+//! A node's disk holds a handle of its data directory, and resolves every path relative to that. The directory's
+//! own path can come to name another one, and a node that went by it would destroy data:
+//!
+//! 1. A broker starts without its volume, and a producer creates the topic `t` below the mount point.
+//! 2. The operator mounts the volume, which has the real `t`.
+//! 3. Retention unlinks `t-0/00000000000000000000.log`, which is now the volume's only segment.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, IoSlice};
-use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::ffi::OsStr;
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
-use bytes::Bytes;
 use minikafka_model::WallMs;
 use minikafka_storage::{DirEntry, Disk, EntryKind, File, OpenMode};
-use rustix::buffer::spare_capacity;
-use rustix::io::Errno;
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, Stat, Timespec, Timestamps, UTIME_OMIT};
+use rustix::io::{Errno, retry_on_intr};
+use tokio::sync::oneshot;
 
-/// The maximum number of buffers per write (`IOV_MAX` on Linux).
-const MAX_PARTS: usize = 1024;
-/// The unit of `st_blocks`, whatever the block size of the file system.
-const STAT_BLOCK_BYTES: u64 = 512;
+use crate::os_file::OsFile;
+use crate::threads::spawn_named;
+
+/// The permissions of a new file and of a new directory, before the umask.
+const FILE_MODE: Mode = Mode::from_raw_mode(0o666);
+const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o777);
+/// How often a node checks that the path of its directory still names that directory.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The [`Disk`] implementation that uses the operating system.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct OsDisk;
+#[derive(Debug, Clone)]
+pub struct OsDisk {
+    root: Option<Arc<Root>>,
+}
+
+/// An open directory, and the path by which it was opened.
+#[derive(Debug)]
+struct Root {
+    path: PathBuf,
+    handle: OwnedFd,
+}
+
+/// The path of a node's directory no longer names the directory that the node has locked.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} no longer names the directory that this node has locked: a volume was mounted there, or the directory was \
+     moved or removed. The node has shut down, and has changed nothing in what is there now. Start it again to use \
+     that",
+    path.display()
+)]
+pub struct DirectoryReplaced {
+    path: PathBuf,
+}
+
+impl OsDisk {
+    /// The disk of a tool, which looks up each path from its start.
+    pub const BY_PATH: OsDisk = OsDisk { root: None };
+
+    /// Opens an existing directory, and returns a disk that keeps to it, whatever its path names later. Every path
+    /// that the disk is given must begin with `directory`.
+    ///
+    /// # Errors
+    /// The directory cannot be opened.
+    pub fn within(directory: &Path) -> io::Result<OsDisk> {
+        let handle = OsDisk::BY_PATH.open_with(directory, OFlags::RDONLY | OFlags::DIRECTORY)?.into();
+        Ok(OsDisk { root: Some(Arc::new(Root { path: directory.to_owned(), handle })) })
+    }
+
+    /// Completes once the path of this disk's directory names another one, or none.
+    pub async fn replaced(&self) -> DirectoryReplaced {
+        let Some(root) = self.root.clone() else { return std::future::pending().await };
+        let path = root.path.clone();
+
+        // The check has a thread of its own, because it blocks while the file system hangs. That thread ends when
+        // this future is dropped.
+        let (_running, stopped) = mpsc::channel::<()>();
+        let (report, replaced) = oneshot::channel();
+        let thread = spawn_named("directory-watch", move || {
+            while stopped.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                if root.is_replaced() {
+                    let _ = report.send(());
+                    return;
+                }
+            }
+        });
+        if let Err(error) = thread {
+            tracing::warn!("cannot watch {} for a new mount: {error}", path.display());
+        }
+
+        match replaced.await {
+            Ok(()) => DirectoryReplaced { path },
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Returns a directory handle, and `path` relative to it.
+    pub(crate) fn resolve<'a>(&'a self, path: &'a Path) -> io::Result<(BorrowedFd<'a>, &'a Path)> {
+        // The parent of a relative name, as in `log.dirs=data`, is the empty path.
+        let or_dot = |path: &'a Path| if path.as_os_str().is_empty() { Path::new(".") } else { path };
+        let Some(root) = &self.root else { return Ok((CWD, or_dot(path))) };
+
+        let relative = match path.strip_prefix(&root.path) {
+            Ok(relative) => or_dot(relative),
+            // Formatting a directory syncs its parent.
+            Err(_) if root.path.parent() == Some(path) => Path::new(".."),
+            Err(_) => return Err(io::Error::other(format!("it is outside {}", root.path.display()))),
+        };
+        Ok((root.handle.as_fd(), relative))
+    }
+
+    pub(crate) fn open_with(&self, path: &Path, flags: OFlags) -> io::Result<fs::File> {
+        let (directory, path) = self.resolve(path)?;
+        Ok(open_at(directory, path, flags)?.into())
+    }
+
+    pub(crate) fn open_file(&self, path: &Path, mode: OpenMode) -> io::Result<OsFile> {
+        let flags = match mode {
+            OpenMode::Read => OFlags::RDONLY,
+            OpenMode::ReadWrite => OFlags::RDWR,
+            OpenMode::Create => OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC,
+            OpenMode::CreateNew => OFlags::RDWR | OFlags::CREATE | OFlags::EXCL,
+        };
+        self.open_with(path, flags).map(OsFile)
+    }
+
+    /// Inspects a file, and follows a symbolic link.
+    pub(crate) fn stat(&self, path: &Path) -> io::Result<Stat> {
+        let (directory, path) = self.resolve(path)?;
+        Ok(rustix::fs::statat(directory, path, AtFlags::empty())?)
+    }
+
+    pub(crate) fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let (directory, from) = self.resolve(from)?;
+        let (_, to) = self.resolve(to)?;
+        Ok(rustix::fs::linkat(directory, from, directory, to, AtFlags::empty())?)
+    }
+}
+
+impl Root {
+    /// Any other error than a missing path, such as a failed disk, proves nothing.
+    fn is_replaced(&self) -> bool {
+        match (rustix::fs::stat(&self.path), rustix::fs::fstat(&self.handle)) {
+            (Ok(named), Ok(own)) => (named.st_dev, named.st_ino) != (own.st_dev, own.st_ino),
+            (Err(error), _) => matches!(error, Errno::NOENT | Errno::NOTDIR),
+            (Ok(_), Err(_)) => false,
+        }
+    }
+}
 
 impl Disk for OsDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(OsFile::open(path, mode)?))
+        Ok(Arc::new(self.open_file(path, mode)?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        let mut entries = Dir::new(self.open_with(dir, OFlags::RDONLY | OFlags::DIRECTORY)?)?;
         let mut found = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
+        for name in names(&mut entries)? {
             // Follow symbolic links. A dangling link counts as a file that cannot be opened.
-            let is_dir = fs::metadata(entry.path()).is_ok_and(|metadata| metadata.is_dir());
-            let kind = if is_dir { EntryKind::Directory } else { EntryKind::File };
-            found.push(DirEntry { name, kind });
+            let stat = rustix::fs::statat(entries.fd()?, &name, AtFlags::empty());
+            let kind =
+                if stat.as_ref().is_ok_and(is_directory) { EntryKind::Directory } else { EntryKind::File };
+            if let Some(name) = name.to_str() {
+                found.push(DirEntry { name: name.to_owned(), kind });
+            }
         }
         found.sort();
         Ok(found)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        fs::exists(path)
+        match self.stat(path) {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        let (directory, from) = self.resolve(from)?;
+        let (_, to) = self.resolve(to)?;
+        Ok(rustix::fs::renameat(directory, from, directory, to)?)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        let (directory, path) = self.resolve(path)?;
+        Ok(rustix::fs::unlinkat(directory, path, AtFlags::empty())?)
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        let (directory, path) = self.resolve(path)?;
+        Ok(create_dir_all(directory, path)?)
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        let (directory, path) = self.resolve(path)?;
+        Ok(remove_all(directory, path)?)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        // The parent of a relative name, as in `log.dirs=data`, is the empty path.
-        let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        fs::File::open(dir)?.sync_all()
+        self.open_with(dir, OFlags::RDONLY)?.sync_all()
     }
 
     fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::File::options().write(true).open(to)?.set_modified(fs::metadata(from)?.modified()?)
+        let times = Timestamps {
+            last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+            last_modification: modification_time(&self.stat(from)?),
+        };
+        let (directory, to) = self.resolve(to)?;
+        Ok(rustix::fs::utimensat(directory, to, &times, AtFlags::empty())?)
     }
 
     fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
-        let modified = fs::metadata(path)?.modified()?;
-        let since = modified.duration_since(UNIX_EPOCH).ok();
-        Ok(since.and_then(|since| i64::try_from(since.as_millis()).ok()).map(WallMs))
+        let since_1970 = Duration::try_from(modification_time(&self.stat(path)?)).ok();
+        Ok(since_1970.and_then(|since| i64::try_from(since.as_millis()).ok()).map(WallMs))
     }
 }
 
-#[derive(Debug)]
-pub(crate) struct OsFile(pub(crate) fs::File);
-
-impl OsFile {
-    pub(crate) fn open(path: &Path, mode: OpenMode) -> io::Result<OsFile> {
-        let mut options = OpenOptions::new();
-        options.read(true);
-        match mode {
-            OpenMode::Read => &mut options,
-            OpenMode::ReadWrite => options.write(true),
-            OpenMode::Create => options.write(true).create(true).truncate(true),
-            OpenMode::CreateNew => options.write(true).create_new(true),
-        };
-        options.open(path).map(OsFile)
-    }
+fn open_at(directory: BorrowedFd<'_>, path: &Path, flags: OFlags) -> rustix::io::Result<OwnedFd> {
+    retry_on_intr(|| rustix::fs::openat(directory, path, flags | OFlags::CLOEXEC, FILE_MODE))
 }
 
-impl File for OsFile {
-    fn size(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
-    }
-
-    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        self.0.read_at(buffer, at)
-    }
-
-    fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
-        let mut buffer: Vec<u8> = Vec::with_capacity(len);
-        // The capacity may exceed `len`, but only `len` bytes must be returned.
-        while buffer.len() < len {
-            let from = at + buffer.len() as u64;
-            match rustix::io::pread(&self.0, spare_capacity(&mut buffer), from) {
-                Ok(0) => break,
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        buffer.truncate(len);
-        Ok(Bytes::from(buffer))
-    }
-
-    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, at)
-    }
-
-    fn write_vectored_at(&self, mut parts: &mut [IoSlice<'_>], mut at: u64) -> io::Result<()> {
-        // Skip leading empty buffers, which would look like a zero-length write.
-        IoSlice::advance_slices(&mut parts, 0);
-        while !parts.is_empty() {
-            let count = parts.len().min(MAX_PARTS);
-            match rustix::io::pwritev(&self.0, &parts[..count], at) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => {
-                    at += written as u64;
-                    IoSlice::advance_slices(&mut parts, written);
-                }
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        crate::platform::preallocate(&self.0, len)
-    }
-
-    fn allocate_ahead(&self, range: Range<u64>) {
-        crate::platform::allocate_ahead(&self.0, range);
-    }
-
-    fn release_ahead(&self) {
-        let Ok(metadata) = self.0.metadata() else { return };
-        if metadata.blocks() * STAT_BLOCK_BYTES > metadata.len().next_multiple_of(metadata.blksize().max(1)) {
-            // Truncating to the current size frees the blocks beyond it. A failure only wastes them. The
-            // modification time is restored, because retention goes by it where records have no timestamp.
-            let _ = self.set_len(metadata.len()).and_then(|()| self.0.set_modified(metadata.modified()?));
+/// The names in a directory, without `.` and `..`.
+fn names(entries: &mut Dir) -> rustix::io::Result<Vec<PathBuf>> {
+    let mut names = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        let name = OsStr::from_bytes(entry.file_name().to_bytes());
+        if name != "." && name != ".." {
+            names.push(name.into());
         }
     }
+    Ok(names)
+}
 
-    fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+pub(crate) fn is_directory(stat: &Stat) -> bool {
+    FileType::from_raw_mode(stat.st_mode).is_dir()
+}
+
+#[allow(clippy::unnecessary_cast, reason = "the types of these fields differ between systems")]
+fn modification_time(stat: &Stat) -> Timespec {
+    Timespec { tv_sec: stat.st_mtime as _, tv_nsec: stat.st_mtime_nsec as _ }
+}
+
+/// Creates a directory and its missing parents. One that exists is no error.
+fn create_dir_all(directory: BorrowedFd<'_>, path: &Path) -> rustix::io::Result<()> {
+    let create = || rustix::fs::mkdirat(directory, path, DIRECTORY_MODE);
+    let mut result = create();
+    if result == Err(Errno::NOENT)
+        && let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty())
+    {
+        create_dir_all(directory, parent)?;
+        result = create();
     }
+
+    let exists = || rustix::fs::statat(directory, path, AtFlags::empty()).as_ref().is_ok_and(is_directory);
+    if result.is_err() && exists() { Ok(()) } else { result }
+}
+
+/// Removes a directory with its content. A symbolic link is removed itself, and not followed.
+fn remove_all(directory: BorrowedFd<'_>, path: &Path) -> rustix::io::Result<()> {
+    if !is_directory(&rustix::fs::statat(directory, path, AtFlags::SYMLINK_NOFOLLOW)?) {
+        return rustix::fs::unlinkat(directory, path, AtFlags::empty());
+    }
+
+    let mut entries =
+        Dir::new(open_at(directory, path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW)?)?;
+    for name in names(&mut entries)? {
+        match remove_all(entries.fd()?, &name) {
+            // Another thread has removed it meanwhile.
+            Err(Errno::NOENT) => {}
+            result => result?,
+        }
+    }
+    rustix::fs::unlinkat(directory, path, AtFlags::REMOVEDIR)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::IoSlice;
+    use std::os::unix::fs::symlink;
+
     use super::*;
 
     #[test]
     fn files_and_names() {
         let temp = tempfile::tempdir().expect("a directory");
-        let (disk, dir) = (OsDisk, temp.path().join("a").join("b"));
+        let (disk, dir) = (OsDisk::within(temp.path()).expect("opened"), temp.path().join("a").join("b"));
         disk.create_dir(&dir).expect("made");
         disk.create_dir(&dir).expect("there already");
         let path = dir.join("file");
@@ -205,23 +320,67 @@ mod tests {
         assert!(!disk.exists(&dir).expect("known"));
     }
 
-    #[test]
-    fn blocks_allocated_ahead_are_released() {
-        let file = OsFile(tempfile::tempfile().expect("a file"));
-        file.write_at(b"records", 0).expect("written");
-        file.allocate_ahead(7..4 << 20);
-        file.release_ahead();
-        assert_eq!(&file.read_bytes_at(0, 100).expect("read")[..], b"records");
-        assert!(file.0.metadata().expect("metadata").blocks() * 512 < 1 << 20);
+    /// Changes a file and a directory in every way that a disk can.
+    fn change_all(disk: &OsDisk, root: &Path) -> io::Result<()> {
+        disk.open(&root.join("t-0/a"), OpenMode::Create)?.write_at(b"new", 0)?;
+        disk.copy_modified(&root.join("t-0/b"), &root.join("t-0/a"))?;
+        disk.rename(&root.join("t-0/a"), &root.join("t-0/c"))?;
+        disk.remove_file(&root.join("t-0/b"))?;
+        disk.create_dir(&root.join("u-0"))?;
+        disk.remove_dir(&root.join("old"))?;
+        disk.sync_dir(root)
+    }
+
+    fn fill(root: &Path) -> io::Result<()> {
+        fs::create_dir_all(root.join("t-0"))?;
+        fs::create_dir_all(root.join("old/deep"))?;
+        ["t-0/a", "t-0/b", "old/deep/a"].iter().try_for_each(|name| fs::write(root.join(name), "old"))
+    }
+
+    #[tokio::test]
+    async fn a_disk_keeps_to_its_directory_and_notices_another_in_its_place() -> io::Result<()> {
+        let temp = tempfile::tempdir()?;
+        let [data, moved] = ["data", "moved"].map(|name| temp.path().join(name));
+        fill(&data)?;
+        let disk = OsDisk::within(&data)?;
+        assert!(tokio::time::timeout(2 * WATCH_INTERVAL, disk.replaced()).await.is_err());
+
+        fs::rename(&data, &moved)?;
+        fill(&data)?;
+        change_all(&disk, &data)?;
+        assert!(disk.replaced().await.to_string().starts_with(data.to_str().expect("text")));
+
+        let listed =
+            |dir: &Path| Vec::from_iter(OsDisk::BY_PATH.list(dir).unwrap().into_iter().map(|it| it.name));
+        assert_eq!([listed(&data), listed(&data.join("t-0"))], [["old", "t-0"], ["a", "b"]]);
+        assert_eq!(fs::read(data.join("t-0/a"))?, b"old");
+        assert_eq!(listed(&moved), ["t-0", "u-0"]);
+        assert_eq!(fs::read(moved.join("t-0/c"))?, b"new");
+        assert!(disk.exists(&temp.path().join("elsewhere")).is_err());
+        Ok(())
     }
 
     #[test]
-    fn more_parts_than_one_call_takes() {
-        let temp = tempfile::tempdir().expect("a directory");
-        let file = OsDisk.open(&temp.path().join("f"), OpenMode::Create).expect("made");
-        let bytes: Vec<u8> = (0..3000_u32).map(|n| n as u8).collect();
-        let mut parts: Vec<IoSlice<'_>> = bytes.chunks(1).map(IoSlice::new).collect();
-        file.write_vectored_at(&mut parts, 7).expect("written");
-        assert_eq!(&file.read_bytes_at(7, 3000).expect("read")[..], &bytes[..]);
+    fn symbolic_links_are_followed_but_not_emptied() -> io::Result<()> {
+        let temp = tempfile::tempdir()?;
+        let [link, real, other] = ["link", "real", "other"].map(|name| temp.path().join(name));
+        fs::create_dir(&real)?;
+        fill(&other)?;
+        symlink(&real, &link)?;
+        symlink(other.join("t-0"), real.join("t-0"))?;
+        symlink(other.join("old"), real.join("old"))?;
+
+        let disk = OsDisk::within(&link)?;
+        change_all(&disk, &link)?;
+        assert_eq!(fs::read(other.join("t-0/c"))?, b"new");
+        assert!(other.join("old/deep/a").exists() && !real.join("old").exists());
+        assert!(disk.list(&link)?.iter().all(|entry| entry.kind == EntryKind::Directory));
+
+        let root = disk.root.as_ref().expect("it has one");
+        assert!(!root.is_replaced());
+        fs::remove_file(&link)?;
+        symlink(&other, &link)?;
+        assert!(root.is_replaced());
+        Ok(())
     }
 }

@@ -162,6 +162,7 @@ mod tests {
             overrides: vec![("a".to_owned(), "b=c".to_owned()), ("d".to_owned(), String::new())],
             supervisor: Some(7),
             mounted: Some(String::new()),
+            rotated_log: None,
         };
         assert_eq!(parse(RoleBinary::Controller, line), Ok(expected));
     }

@@ -9,6 +9,7 @@ use minikafka_security::{Secret, SetupError};
 use rustix::fs::Mode;
 use rustix::process::umask;
 
+use crate::broker_listeners::{BrokerListeners, UnusableListener};
 use crate::certificates::{CertificateAuthority, CertificateError};
 use crate::cluster_identity::ClusterIdentity;
 use crate::http_access::HttpAccess;
@@ -54,6 +55,7 @@ pub struct NodeSecurity {
     pub brokers: Transport,
     /// Who may use the HTTP server.
     pub http: HttpAccess,
+    broker_listeners: Option<Arc<BrokerListeners>>,
 }
 
 impl NodeSecurity {
@@ -75,7 +77,19 @@ impl NodeSecurity {
             controllers: controllers.with_identity(&identity),
             brokers: brokers.with_identity(&identity),
             http: http_access(config)?,
+            broker_listeners: Some(Arc::new(BrokerListeners::new(config))),
         })
+    }
+
+    /// The transport for dialling a broker at a listener that it has registered with this name and protocol.
+    ///
+    /// # Errors
+    /// This node's own configuration lacks the listener, has another protocol for it, or has no usable stores.
+    pub fn to_broker(&self, name: &str, protocol: &str) -> Result<Transport, UnusableListener> {
+        match &self.broker_listeners {
+            Some(listeners) => listeners.transport(name, protocol, &self.brokers, &self.controllers),
+            None => Ok(self.brokers.clone()),
+        }
     }
 }
 
@@ -109,7 +123,7 @@ fn bypasses_authorizer(config: &Resolved, listener: &str) -> bool {
 }
 
 /// How nodes connect to each other on a listener: in plaintext, or with mutual TLS.
-fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityError> {
+pub(crate) fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityError> {
     let protocol = config.listener_protocol(listener);
     if protocol == SecurityProtocol::Plaintext {
         if bypasses_authorizer(config, listener) {
@@ -295,6 +309,19 @@ mod tests {
             assert_eq!(found.len(), expected.len(), "{host} {protocols:?}: {found:?}");
             assert!(found.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{found:?}");
         }
+    }
+
+    #[test]
+    fn a_broker_is_dialled_only_at_a_listener_that_this_node_has_with_the_same_protocol() {
+        let security =
+            |outside| NodeSecurity::load(&config("", ["PLAINTEXT", "PLAINTEXT", outside], "")).unwrap();
+        let plain = security("PLAINTEXT");
+        assert!(!plain.to_broker("O", "PLAINTEXT").unwrap().is_secure());
+        assert!(matches!(plain.to_broker("X", "PLAINTEXT"), Err(UnusableListener::Missing)));
+
+        let secured = security("SSL");
+        assert!(matches!(secured.to_broker("O", "PLAINTEXT"), Err(UnusableListener::OtherProtocol(_))));
+        assert!(matches!(secured.to_broker("O", "SSL"), Err(UnusableListener::Unsecured(_))));
     }
 
     #[test]

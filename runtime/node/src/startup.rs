@@ -13,7 +13,6 @@ use crate::load_config::{
     ConfigProblems, LoadedConfig, environment, load_config, load_config_texts, read_config_file,
 };
 use crate::log_output::{flush_log, rotate_log};
-use crate::log_rotation::ROTATED_LOG_VARIABLE;
 use crate::panics::exit_on_panic;
 use crate::platform::{end_with_parent, start_malloc_trimmer};
 use crate::security::protect_files;
@@ -37,6 +36,8 @@ pub struct NodeArguments {
     /// `--mounted`: passed only by a container's entry point. The value is the name of the mounted
     /// configuration file, for error messages, or empty if there is none.
     pub mounted: Option<String>,
+    /// `--rotated-log`: passed only by `up`. The file behind standard output, which the node rotates.
+    pub rotated_log: Option<PathBuf>,
 }
 
 /// What to do if `process.roles` names other roles than the program runs.
@@ -102,8 +103,8 @@ fn start_process(
     if let Some(supervisor) = arguments.supervisor {
         end_with_parent(supervisor).map_err(NodeError::Supervisor)?;
     }
-    if let Some(path) = std::env::var_os(ROTATED_LOG_VARIABLE) {
-        rotate_log(path.into());
+    if let Some(path) = &arguments.rotated_log {
+        rotate_log(path.clone());
     }
 
     let LoadedConfig { resolved: config, notes } = load(arguments).map_err(NodeError::Config)?;

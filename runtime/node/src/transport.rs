@@ -102,6 +102,11 @@ impl Transport {
         Self { identity: Arc::clone(identity), ..self }
     }
 
+    /// Makes this transport share what `other` knows about the cluster and its addresses.
+    pub(crate) fn beside(self, other: &Transport) -> Self {
+        Self { mutual: self.mutual, ..other.clone() }
+    }
+
     /// Which cluster the peers must belong to.
     pub fn identity(&self) -> &Arc<ClusterIdentity> {
         &self.identity

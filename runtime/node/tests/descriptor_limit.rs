@@ -4,13 +4,14 @@
 
 use std::{fs, io, iter};
 
-use minikafka_node::DescriptorCache;
+use minikafka_node::{DescriptorCache, OsDisk};
 use minikafka_storage::{Disk, OpenMode};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 #[test]
 fn opens_and_syncs_succeed_without_free_descriptors() -> io::Result<()> {
-    let (root, disk, limit) = (tempfile::tempdir()?, DescriptorCache::new(8), getrlimit(Resource::Nofile));
+    let (root, disk, limit) =
+        (tempfile::tempdir()?, DescriptorCache::new(OsDisk::BY_PATH, 8), getrlimit(Resource::Nofile));
     let create = |n: u32| disk.open(&root.path().join(n.to_string()), OpenMode::Create);
     let files = (0..6).map(create).collect::<io::Result<Vec<_>>>()?;
 

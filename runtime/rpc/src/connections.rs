@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all, select_ok};
 use minikafka_metadata::Image;
-use minikafka_model::{ClusterId, TraceId};
+use minikafka_model::{BrokerId, ClusterId, TraceId};
 use minikafka_node::{ClusterVersions, NodeSecurity, NodeVersion, Transport};
 use minikafka_proto::PROTOCOL_LEVEL;
 use minikafka_proto::witness::witness_client::WitnessClient;
@@ -29,6 +29,7 @@ use tonic::{Request, Response, Status};
 
 use crate::dial::{DialError, Target};
 use crate::response_timeout::{ResponseTimeout, repeat_after_pause};
+use crate::route::{NoRoute, Route};
 use crate::witness::address_fault;
 
 /// How long one query waits for a node that shows no sign of life.
@@ -46,12 +47,40 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// A node to query.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Peer {
-    /// The node's role and id.
-    pub node: Node,
+    node: Node,
     /// Its addresses, as `host:port`.
-    pub addresses: Vec<String>,
+    addresses: Vec<String>,
+    transport: Transport,
+    /// Why there is no address.
+    no_route: Option<String>,
+}
+
+impl Peer {
+    pub fn broker(id: BrokerId, route: Result<Route, NoRoute>) -> Peer {
+        match route {
+            Ok(Route { address, transport }) => Peer::broker_at(id, vec![address], transport),
+            Err(error) => Peer {
+                no_route: Some(error.to_string()),
+                ..Peer::broker_at(id, Vec::new(), Transport::default())
+            },
+        }
+    }
+
+    /// A broker that is queried at the first of `addresses` to respond.
+    pub fn broker_at(id: BrokerId, addresses: Vec<String>, transport: Transport) -> Peer {
+        Peer { node: Node::Broker(id), addresses, transport, no_route: None }
+    }
+
+    pub fn controller(name: String, mut addresses: Vec<String>, security: &NodeSecurity) -> Peer {
+        let node = Node::Controller(name);
+        // Also try the address at which this controller was last reached. After a redirect it may differ from
+        // the configured one.
+        addresses.extend(security.controllers.dialer().last_address(&node.to_string()));
+        addresses.dedup();
+        Peer { node, addresses, transport: security.controllers.clone(), no_route: None }
+    }
 }
 
 /// Connects to a node when it is first queried. Dropping it closes all connections.
@@ -66,7 +95,6 @@ pub struct NodeConnections {
 /// The connection to one peer, which is opened on first use.
 struct Connection {
     peer: Peer,
-    transport: Transport,
     timeout: Arc<ResponseTimeout>,
     cluster: ClusterId,
     attempt: Mutex<Option<Attempt>>,
@@ -82,8 +110,8 @@ impl std::fmt::Debug for NodeConnections {
 }
 
 impl NodeConnections {
-    pub fn new(peers: Vec<Peer>, security: &NodeSecurity, cluster: &ClusterId) -> NodeConnections {
-        let connections = peers.into_iter().map(|peer| Connection::new(peer, security, cluster)).collect();
+    pub fn new(peers: Vec<Peer>, cluster: &ClusterId) -> NodeConnections {
+        let connections = peers.into_iter().map(|peer| Connection::new(peer, cluster)).collect();
         NodeConnections { connections, cluster: cluster.clone(), local: None, broker_listener: None }
     }
 
@@ -94,7 +122,7 @@ impl NodeConnections {
         NodeConnections { local: Some((node, Arc::new(service))), ..self }
     }
 
-    /// Sets the name of the listener at which the brokers are queried. It only appears in explanations.
+    /// Sets this node's `inter.broker.listener.name`. It only appears in explanations.
     #[must_use]
     pub fn with_broker_listener(self, name: &str) -> NodeConnections {
         NodeConnections { broker_listener: Some(name.to_owned()), ..self }
@@ -250,20 +278,9 @@ async fn await_response<T>(
 }
 
 impl Connection {
-    fn new(mut peer: Peer, security: &NodeSecurity, cluster: &ClusterId) -> Connection {
-        let transport = match peer.node {
-            Node::Broker(_) => security.brokers.clone(),
-            Node::Controller(_) => {
-                // Also try the address at which this controller was last reached. After a redirect it may
-                // differ from the configured one.
-                peer.addresses.extend(security.controllers.dialer().last_address(&peer.node.to_string()));
-                peer.addresses.dedup();
-                security.controllers.clone()
-            }
-        };
-
+    fn new(peer: Peer, cluster: &ClusterId) -> Connection {
         let timeout = Arc::new(ResponseTimeout::new(DIAGNOSTICS_TIMEOUT));
-        Connection { peer, transport, timeout, cluster: cluster.clone(), attempt: Mutex::new(None) }
+        Connection { peer, timeout, cluster: cluster.clone(), attempt: Mutex::new(None) }
     }
 
     /// Returns the attempt that is under way or has succeeded. After a failure it starts a new attempt, as
@@ -276,16 +293,18 @@ impl Connection {
 
     /// Tries all of the peer's addresses in parallel. The first connection wins.
     fn connect_to_any_address(&self) -> Attempt {
-        let Connection { peer, transport, timeout, cluster, .. } = self;
+        let Connection { peer, timeout, cluster, .. } = self;
+        let transport = &peer.transport;
         let attempts = Vec::from_iter(peer.addresses.iter().map(|address| {
             let target = Target::new(peer.node.clone(), address, cluster, transport, CONNECT_TIMEOUT);
             connect(target.reporting_to(Arc::clone(timeout)), transport.is_secure(), Arc::clone(timeout))
                 .boxed()
         }));
 
+        let no_route = peer.no_route.clone();
         let channel = async move {
             if attempts.is_empty() {
-                return Err(NoResponse::failed("no address is known".to_owned()));
+                return Err(NoResponse::failed(no_route.unwrap_or_else(|| "no address is known".to_owned())));
             }
             select_ok(attempts).await.map(|(channel, _)| channel)
         };
@@ -312,7 +331,7 @@ impl Connection {
     /// name that does not resolve or a different node that responds there.
     fn known_address_fault(&self) -> Option<AddressFault> {
         let node = self.peer.node.to_string();
-        let dialer = self.transport.dialer();
+        let dialer = self.peer.transport.dialer();
         let failure =
             self.peer.addresses.iter().find_map(|address| dialer.history(&node, address).failure())?;
         address_fault((node, failure))

@@ -65,7 +65,7 @@ pub enum DialError {
 /// A node to connect to.
 #[derive(Debug, Clone)]
 pub struct Target {
-    pub(crate) address: String,
+    pub address: String,
     node: Node,
     cluster: ClusterId,
     transport: Transport,

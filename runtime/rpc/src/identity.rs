@@ -1,14 +1,13 @@
-//! The first call on every connection between nodes, which asks the peer for its cluster, node id and highest
-//! feature level.
+//! The first call on every connection between nodes, which asks the peer for its cluster, node id, release
+//! and highest feature level.
 
 use bytes::{BufMut, Bytes};
 use h2::client::SendRequest;
 use minikafka_metadata::{OlderRelease, check_release};
 use minikafka_model::Founding;
-use minikafka_proto::PROTOCOL_LEVEL;
 use minikafka_proto::witness::witness_client::WitnessClient;
 use minikafka_proto::witness::{FactsRequest, FactsResponse};
-use minikafka_report::{IdentityQuery, Node, PartitionQuery, encode};
+use minikafka_report::{IdentityQuery, Node, encode};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tonic::codegen::http;
@@ -22,8 +21,6 @@ const PATH: &str = "/minikafka.witness.v1.Witness/Facts";
 const PREFIX_BYTES: usize = 5;
 const NOT_COMPRESSED: u8 = 0;
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// A name that no topic can have.
-const NO_SUCH_TOPIC: &str = "?";
 
 /// The JSON with which a node says who it is.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,59 +31,38 @@ pub(crate) struct Identity {
     pub(crate) founding: Option<Founding>,
     /// The node's `minikafka.cluster.copy.name`.
     pub(crate) copy_name: Option<String>,
-    /// The highest level of `minikafka.version` that it supports. Release 0.7.0 says that only with its state.
+    /// The highest level of `minikafka.version` that it supports. The releases before 0.8.0 leave it out.
     pub(crate) max_level: Option<u16>,
+    /// Its release, such as `0.9.0`. Release 0.8.0 leaves it out.
+    pub(crate) release: Option<String>,
 }
 
 /// Who the peer is, unless its release is too old to work with.
 pub(crate) type Identified = Result<Identity, OlderRelease>;
 
-/// Identifies the peer that `call` reaches.
-async fn identify<F>(call: impl Fn(FactsRequest) -> F) -> Result<Identified, BoxError>
-where
-    F: Future<Output = Result<FactsResponse, BoxError>>,
-{
-    #[derive(Deserialize)]
-    struct State {
-        max_level: u16,
-    }
+fn query() -> FactsRequest {
+    FactsRequest { question: encode(&IdentityQuery { identity: true }), ..FactsRequest::default() }
+}
 
-    let question = encode(&IdentityQuery { identity: true });
-    let identity: Identity = match call(FactsRequest { question, ..FactsRequest::default() }).await {
+/// Reads the peer's response to [`query`].
+fn identify(response: Result<FactsResponse, BoxError>) -> Result<Identified, BoxError> {
+    let identity: Identity = match response {
         Ok(response) => serde_json::from_str(&response.facts)?,
-        // A node without feature levels takes this for a request from another cluster.
+        // A node without feature levels takes the query for a request from another cluster.
         Err(error)
             if error.downcast_ref().is_some_and(|it: &Status| it.code() == Code::FailedPrecondition) =>
         {
-            return Ok(Err(OlderRelease { max_level: 0 }));
+            return Ok(Err(OlderRelease));
         }
         Err(error) => return Err(error),
     };
-
-    let max_level = match identity.max_level {
-        Some(max_level) => max_level,
-        None => {
-            // The response to a query without a topic lists partitions, and so has no bound.
-            let question = encode(&PartitionQuery::new(NO_SUCH_TOPIC, 0));
-            let request = FactsRequest {
-                cluster_id: identity.cluster.clone(),
-                protocol_level: PROTOCOL_LEVEL,
-                question,
-            };
-            serde_json::from_str::<State>(&call(request).await?.facts)?.max_level
-        }
-    };
-    Ok(check_release(max_level).map(|()| identity))
+    Ok(identity.max_level.ok_or(OlderRelease).and_then(check_release).map(|()| identity))
 }
 
 /// Identifies the peer of a tonic channel.
 pub(crate) async fn identify_channel(channel: Channel) -> Result<Identified, BoxError> {
-    let client = WitnessClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-    identify(|request| {
-        let mut client = client.clone();
-        async move { Ok(client.facts(request).await?.into_inner()) }
-    })
-    .await
+    let mut client = WitnessClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    identify(client.facts(query()).await.map(tonic::Response::into_inner).map_err(BoxError::from))
 }
 
 /// Identifies the peer of a bare HTTP/2 connection.
@@ -94,7 +70,7 @@ pub(crate) async fn identify_http2(
     client: &SendRequest<Bytes>,
     address: &str,
 ) -> Result<Identified, BoxError> {
-    identify(|request| call_http2(client.clone(), address, request)).await
+    identify(call_http2(client.clone(), address, query()).await)
 }
 
 /// Makes one call, and does the gRPC framing itself.
@@ -131,35 +107,28 @@ async fn call_http2(
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
     use super::*;
 
-    /// Identifies a node that gives its level only with its state.
-    async fn identify_at_level(max_level: u16) -> Identified {
-        let respond = |request: FactsRequest| {
-            let facts = match request.cluster_id.as_str() {
-                "" => r#"{"cluster":"c","node":{"broker":2},"founding":null,"copy_name":null}"#.to_owned(),
-                "c" if request.question.contains(r#""topic":"""#) => panic!("a query for all partitions"),
-                "c" => format!(r#"{{"max_level":{max_level},"broker":{{}}}}"#),
-                other => panic!("a request for the cluster {other}"),
-            };
-            ready(Ok(FactsResponse { facts }))
-        };
-        identify(respond).await.expect("it responds")
+    /// Identifies broker 2, whose response ends with these fields.
+    fn identify_with(fields: &str) -> Identified {
+        let facts =
+            format!(r#"{{"cluster":"c","node":{{"broker":2}},"founding":null,"copy_name":null{fields}}}"#);
+        identify(Ok(FactsResponse { facts })).expect("it responds")
     }
 
-    #[tokio::test]
-    async fn the_previous_release_is_accepted_and_those_before_it_are_not() {
-        assert_eq!(identify_at_level(3).await.expect("0.7.0").node.to_string(), "broker 2");
-        assert_eq!(identify_at_level(2).await.expect_err("0.6.0"), OlderRelease { max_level: 2 });
+    #[test]
+    fn the_previous_release_is_accepted_and_those_before_it_are_not() {
+        let current = identify_with(r#","max_level":4,"release":"0.9.0""#).expect("0.9.0");
+        assert_eq!(current.release.as_deref(), Some("0.9.0"));
+        assert_eq!(identify_with(r#","max_level":3"#).expect("0.8.0").node.to_string(), "broker 2");
+        assert_eq!(identify_with("").expect_err("0.7.0"), OlderRelease);
 
-        let refuse = |_| ready(Err(Status::failed_precondition("another cluster").into()));
-        assert_eq!(identify(refuse).await.expect("it responds").expect_err("0.2.0").max_level, 0);
+        let refusal = Err(Status::failed_precondition("another cluster").into());
+        assert_eq!(identify(refusal).expect("it responds").expect_err("0.2.0"), OlderRelease);
     }
 
-    #[tokio::test]
-    async fn a_server_that_is_no_node_is_not_accepted() {
-        assert!(identify(|_| ready(Err(Status::unimplemented("").into()))).await.is_err());
+    #[test]
+    fn a_server_that_is_no_node_is_not_accepted() {
+        assert!(identify(Err(Status::unimplemented("").into())).is_err());
     }
 }

@@ -8,7 +8,9 @@ mod connections;
 mod dial;
 mod identity;
 mod response_timeout;
+mod route;
 pub mod witness;
 
 pub use connections::{DIAGNOSTICS_TIMEOUT, NodeConnections, Peer};
 pub use dial::{DialError, Reached, Target};
+pub use route::{NoRoute, Route};

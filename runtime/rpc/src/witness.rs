@@ -4,8 +4,8 @@
 use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, TraceId};
 use minikafka_node::{AddressError, AddressFailure, ClusterIdentity, NodeSecurity};
-use minikafka_proto::PROTOCOL_LEVEL;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
+use minikafka_proto::{PROTOCOL_LEVEL, RELEASE};
 use minikafka_report::{
     AddressFault, AddressFaultKind, Node, NodeDiagnostics, NodeRequest, Step, Versioned, encode,
 };
@@ -75,6 +75,7 @@ pub fn identity_response(cluster: &ClusterId, node: Node, own: &ClusterIdentity)
         founding: own.founding(),
         copy_name: own.copy_name().map(str::to_owned),
         max_level: Some(MAX_LEVEL),
+        release: Some(RELEASE.to_owned()),
     })
 }
 

@@ -54,6 +54,7 @@ pub(crate) enum Timer {
     SlowCheckpoint(u64),
     /// A broker's stalls end, and it can apply metadata again.
     DiskRecovered,
+    CreateLogs,
     /// A connection tries again the write that its replica has held.
     HeldWrite(StreamId),
     CallTimeout(u64),

@@ -91,7 +91,8 @@ impl Controller {
                 elr_of_new_cluster: u16::from(cx.setup.elr),
                 rebalance_interval: ms(2500),
                 unclean_interval: ms(1000),
-                auto_finalize: true,
+                level_of_new_cluster: cx.workload.voter_level(cx.now()),
+                auto_finalize: cx.workload.upgraded_at != crate::setup::Workload::NEVER,
                 ..ControlConfig::of(id, &NODE_CONFIG)
             },
         };
@@ -238,8 +239,7 @@ impl Controller {
         let now = self.cx.now();
         if let Node::Controller(peer) = from {
             let is_connected = !matches!(message, Message::PeerClosed);
-            let level = if now < self.cx.workload.upgraded_at { 0 } else { minikafka_metadata::MAX_LEVEL };
-            self.engine.set_voter_level(peer, is_connected.then_some(level));
+            self.engine.set_voter_level(peer, is_connected.then_some(self.cx.workload.voter_level(now)));
         }
         let deadline = now.after(Timeouts::of(&self.cx).command);
         let input = match (from, message) {

@@ -156,6 +156,8 @@ kinds! {
         StragglerReplaced,
         FormerDirectoryMarked,
         OutdatedDirectoryMarked,
+        LogsDisplaced,
+        LossReported,
         DirectoriesAwaited,
         PartitionReleased,
         LossExcused,

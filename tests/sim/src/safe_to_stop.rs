@@ -51,7 +51,12 @@ impl Cluster {
             if let Some(new) = status.awaited_directories {
                 let brokers = new.brokers.iter().map(|id| id.0).collect();
                 let absent = new.absent.iter().map(|id| id.0).collect();
-                let awaited = AwaitedDirectories { brokers, is_every_replica: new.is_every_replica, absent };
+                let awaited = AwaitedDirectories {
+                    brokers,
+                    on_old_directories: Vec::new(),
+                    is_every_replica: new.is_every_replica,
+                    absent,
+                };
                 service.awaited_directories.insert(key, awaited);
             }
         }

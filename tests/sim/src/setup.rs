@@ -32,7 +32,9 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use minikafka_metadata::{MAX_LEVEL, PREVIOUS_RELEASE_LEVEL};
 use minikafka_model::ClusterId;
+use minikafka_model::Mono;
 use minikafka_model::config::{Given, Resolved, Source, resolve};
 use minikafka_raft::Timers;
 use minikafka_replication::ReplicaConfig;
@@ -189,8 +191,8 @@ pub(crate) struct Workload {
     pub(crate) changes_voters: bool,
     /// Whether the operator empties directories and restores older copies.
     pub(crate) restores: bool,
-    /// Until then the feature level stays 0, at which a share group stores only snapshots.
-    pub(crate) upgraded_at: minikafka_model::Mono,
+    /// Until then the cluster is not finalized, and the metadata does not track directories.
+    pub(crate) upgraded_at: Mono,
     /// Whether the topics are compacted.
     pub(crate) compacts: bool,
     /// Whether consumer groups run.
@@ -206,6 +208,13 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
+    pub(crate) const NEVER: Mono = Mono(u64::MAX);
+
+    /// The highest feature level that the controllers report, which holds back the finalization.
+    pub(crate) fn voter_level(&self, now: Mono) -> u16 {
+        if now < self.upgraded_at { PREVIOUS_RELEASE_LEVEL } else { MAX_LEVEL }
+    }
+
     pub(crate) fn of_seed(seed: u64) -> Workload {
         let restores = seed >= Setup::FIRST_RESTORE_SEED;
         let has_transactions = (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed)
@@ -222,11 +231,11 @@ impl Workload {
             has_share_group,
             changes_voters: (Setup::FIRST_VOTER_SEED..Setup::FIRST_RESTORE_SEED).contains(&seed),
             restores,
-            upgraded_at: minikafka_model::Mono(0).after(ms(if has_share_group && seed % 5 < 2 {
-                7000
-            } else {
-                0
-            })),
+            upgraded_at: match seed % 5 {
+                0 if restores => Workload::NEVER,
+                0 | 1 if has_share_group => Mono(0).after(ms(7000)),
+                _ => Mono(0),
+            },
             compacts: seed.is_multiple_of(3),
             has_groups: seed.is_multiple_of(5) || has_share_group,
             has_operator,

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, DirLockError, LOCK_FILE};
 use rustix::fs::FlockOperation;
@@ -38,16 +39,9 @@ struct Manifest {
     shape: Shape,
     #[serde(default)]
     secure: bool,
-    /// Whether the feature `minikafka.version` is finalized at level 1 or higher. Release 0.2.0 has no such
-    /// feature.
+    /// The level of `minikafka.version` that `up` has finalized, or 0 if that was a release before 0.9.0.
     #[serde(default)]
-    finalized: bool,
-    /// Whether the feature is at level 2 or higher, which release 0.3.0 does not support.
-    #[serde(default)]
-    has_identity: bool,
-    /// Whether the feature is at level 3, which release 0.6.0 does not support.
-    #[serde(default)]
-    has_whole_elr: bool,
+    level: u16,
 }
 
 /// Whether the directory holds a secured cluster.
@@ -215,15 +209,7 @@ impl DataDir {
                 break ClusterId(uuid.to_string());
             }
         };
-        let manifest = Manifest {
-            format: FORMAT,
-            cluster_id,
-            shape,
-            secure: false,
-            finalized: true,
-            has_identity: true,
-            has_whole_elr: true,
-        };
+        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false, level: MAX_LEVEL };
         self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
     }
@@ -245,15 +231,10 @@ impl DataDir {
     /// Records in the manifest that the cluster uses the highest level of the feature `minikafka.version`.
     /// Returns whether the manifest had a lower level before.
     pub(crate) fn mark_finalized(&self) -> Result<bool, Error> {
-        let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.has_whole_elr) else {
+        let Some(manifest) = read_manifest(&self.path)?.filter(|it| it.level < MAX_LEVEL) else {
             return Ok(false);
         };
-        self.write_manifest(&Manifest {
-            finalized: true,
-            has_identity: true,
-            has_whole_elr: true,
-            ..manifest
-        })?;
+        self.write_manifest(&Manifest { level: MAX_LEVEL, ..manifest })?;
         Ok(true)
     }
 

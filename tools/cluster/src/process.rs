@@ -7,7 +7,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use minikafka_node::{ROTATED_LOG_VARIABLE, rotated_logs};
+use minikafka_node::rotated_logs;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::layout::Node;
@@ -43,11 +43,11 @@ impl Process {
         for variable in spec.environment.hidden_variables() {
             command.env_remove(variable);
         }
-        if spec.rotates_logs {
-            command.env(ROTATED_LOG_VARIABLE, node.log());
-        }
         command.arg(node.role.name()).arg("--config").arg(&node.config);
         command.arg("--supervisor").arg(std::process::id().to_string());
+        if spec.rotates_logs {
+            command.arg("--rotated-log").arg(node.log());
+        }
         for (key, value) in overrides {
             command.arg("-X").arg(format!("{key}={value}"));
         }

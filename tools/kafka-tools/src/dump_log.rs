@@ -107,7 +107,7 @@ fn failed(file: &str, error: &DumpError) -> Exception {
 /// directory, because they may hold passwords and SCRAM keys.
 pub fn dump_segment(file: &Path, records: bool, mut each: impl FnMut(BatchDump)) -> Result<u64, DumpError> {
     let has_secrets = is_metadata_segment(file)?;
-    dump_log(&OsDisk, file, records, |mut batch| {
+    dump_log(&OsDisk::BY_PATH, file, records, |mut batch| {
         if has_secrets {
             batch.hide_payloads();
         }
@@ -273,7 +273,7 @@ fn decode(types: &[RecordType], file: &str, batch: &mut BatchDump) -> Result<(),
 
 /// Prints or checks an index, or prints a snapshot of the producer state.
 fn print_index_or_snapshot(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
-    let dump = dump_file(&OsDisk, Path::new(file), false);
+    let dump = dump_file(&OsDisk::BY_PATH, Path::new(file), false);
     let dump = match dump {
         // Kafka creates a missing transaction index on demand.
         Err(DumpError::Missing { .. }) if file.ends_with(".txnindex") => return Ok(()),

@@ -77,7 +77,7 @@ fn directories(config: &Resolved) -> Result<Vec<(PathBuf, Option<MetaProperties>
     let paths: BTreeSet<PathBuf> = paths.collect::<Result<_, _>>().map_err(terse)?;
     paths
         .into_iter()
-        .map(|path| LogDirectory::read_meta(&OsDisk, &path).map(|it| (path, it)).map_err(terse))
+        .map(|path| LogDirectory::read_meta(&OsDisk::BY_PATH, &path).map(|it| (path, it)).map_err(terse))
         .collect()
 }
 
@@ -172,7 +172,7 @@ fn format(args: &Parsed, config: &Resolved) -> Result<(), Stop> {
         };
         out(format_args!("Formatting {kind} directory {} with metadata.version 4.4-IV2.", path.display()));
         let meta = MetaProperties { cluster: cluster.clone(), node, directory: DirectoryId(random_uuid()) };
-        LogDirectory::format(&OsDisk, &path, &meta).map_err(terse)?;
+        LogDirectory::format(&OsDisk::BY_PATH, &path, &meta).map_err(terse)?;
     }
     Ok(())
 }

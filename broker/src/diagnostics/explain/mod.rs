@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::Query;
+use minikafka_metadata::DirectoryKind;
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::config::keys;
@@ -35,7 +36,7 @@ use minikafka_report::{
     PartitionQuery, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics,
     TransactionDiagnostics,
 };
-use minikafka_rpc::{NodeConnections, Peer};
+use minikafka_rpc::{NodeConnections, Peer, Route};
 use minikafka_storage::{LogReader, ProducerVerdict};
 use minikafka_watch::collect::describe_partition;
 use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, collect, decide_stop, partition_key};
@@ -145,7 +146,7 @@ impl Explainer {
 
     /// Prepares the connections to all nodes. Queries for this broker are served locally.
     pub(crate) fn connections(&self, image: &Image) -> NodeConnections {
-        NodeConnections::new(self.peers(image), &self.security, image.cluster())
+        NodeConnections::new(self.peers(image), image.cluster())
             .with_local(Node::Broker(self.id), self.clone())
             .with_broker_listener(&self.settings.inter_broker_listener)
     }
@@ -154,13 +155,8 @@ impl Explainer {
     /// are any, and otherwise the configured ones.
     fn peers(&self, image: &Image) -> Vec<Peer> {
         let listener = &self.settings.inter_broker_listener;
-        let address = |broker: &minikafka_metadata::BrokerRegistration| {
-            broker.listener(listener).map(|it| minikafka_node::net::host_port(&it.host, it.port))
-        };
-        let brokers = image.brokers().values().map(|broker| Peer {
-            node: Node::Broker(broker.id),
-            addresses: address(broker).into_iter().collect(),
-        });
+        let brokers =
+            image.brokers().values().map(|it| Peer::broker(it.id, Route::to(it, listener, &self.security)));
 
         let voters = self.metadata.dynamic_voters();
         if !voters.is_empty() {
@@ -169,14 +165,14 @@ impl Explainer {
                 let configured = controllers.filter(|it| it.id == Some(*id) && it.address != *endpoint);
                 let addresses =
                     [endpoint].into_iter().chain(configured.map(|it| &it.address)).cloned().collect();
-                Peer { node: Node::Controller(id.to_string()), addresses }
+                Peer::controller(id.to_string(), addresses, &self.security)
             });
             return brokers.chain(voters).collect();
         }
 
         let controllers = self.settings.controllers.iter().map(|controller| {
             let name = controller.id.map_or_else(|| controller.address.clone(), |id| id.to_string());
-            Peer { node: Node::Controller(name), addresses: vec![controller.address.clone()] }
+            Peer::controller(name, vec![controller.address.clone()], &self.security)
         });
         brokers.chain(controllers).collect()
     }
@@ -207,6 +203,7 @@ impl Explainer {
             controller_silence_ms: self.diagnostics.metrics.controller_silence(now).map(ms),
             is_applying_metadata: self.diagnostics.metrics.is_applying_metadata(),
             metadata_offset: image.offset(),
+            applied_offset: *self.diagnostics.metrics.applied_offset.lock(),
             partition,
             replica,
             limits: Limits {
@@ -287,8 +284,8 @@ impl Explainer {
         service
     }
 
-    /// Lists the partitions that wait because brokers have restarted on new, empty data directories, while
-    /// their previous ones may hold committed records. Only replicas with a blocked repair are locked.
+    /// Lists the partitions that wait because brokers have restarted on other data directories, while the
+    /// ones that they have left may hold committed records. Only replicas with a blocked repair are locked.
     fn awaited_directories(&self, image: &Image) -> BTreeMap<String, AwaitedDirectories> {
         let blocked = self.logs.blocked_repairs().into_iter().filter_map(|at| self.partitions.get(at));
         let awaited = blocked.filter_map(|hosted| {
@@ -296,7 +293,19 @@ impl Explainer {
             let brokers = new.brokers.iter().map(|id| id.0).collect();
             let absent = new.absent.iter().map(|id| id.0).collect();
             let key = partition_key(&hosted.topic, hosted.at.partition.0);
-            Some((key, AwaitedDirectories { brokers, is_every_replica: new.is_every_replica, absent }))
+            let has_old_directory = |id: &&BrokerId| {
+                image.directory(**id).is_some_and(|directory| directory.kind != DirectoryKind::Empty)
+            };
+            let on_old_directories = new.brokers.iter().filter(has_old_directory).map(|id| id.0).collect();
+            Some((
+                key,
+                AwaitedDirectories {
+                    brokers,
+                    on_old_directories,
+                    is_every_replica: new.is_every_replica,
+                    absent,
+                },
+            ))
         });
         awaited.collect()
     }

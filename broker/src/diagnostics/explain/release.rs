@@ -56,7 +56,7 @@ fn refusal(release: Release) -> Option<String> {
             some_names(&brokers)
         )),
         Release::OutOfScope(new) => Some(format!(
-            "only {} are on new data directories; `--type unclean` goes on with the most complete replica",
+            "only the logs of {} are in other data directories; `--type unclean` goes on with the most complete replica",
             new.names()
         )),
     }

@@ -13,7 +13,7 @@ use crate::diagnostics::explain::Explainer;
 /// `partitions` are comma-separated lists that narrow the selection.
 pub(super) fn release(broker: &Explainer, params: &Params) -> Result<Vec<ReleasedPartition>, String> {
     let scope = match param::<String>(params, "type")?.as_str() {
-        "empty" => ReleaseScope::AllReplicasNew,
+        "empty" => ReleaseScope::AllDisplaced,
         "unclean" => ReleaseScope::Any,
         _ => return Err("parameter 'type' must be empty or unclean".to_owned()),
     };

@@ -60,8 +60,8 @@ pub(super) async fn release_or_report(
     join_all(by_leader.into_iter().map(query_leader)).await.into_iter().flatten().collect()
 }
 
-/// Lists, by leader, the partitions that may be waiting. Only a leader that is alone in the ISR waits, so a
-/// healthy cluster has no candidates.
+/// Lists, by leader, the partitions that may be waiting. Only a leader that is alone in the ISR waits. A sole
+/// replica always is, so it counts only if it may lack its log.
 fn candidates_by_leader(
     image: &Image,
     named: Option<Vec<PartitionName>>,
@@ -78,7 +78,7 @@ fn candidates_by_leader(
         if let Some(state) = state_of(image, &name)
             && let Some(leader) = state.leader
             && state.isr.len() == 1
-            && state.replicas.len() > 1
+            && (state.replicas.len() > 1 || may_lack_log(image, state))
         {
             by_leader.entry(leader).or_default().push(name);
         }

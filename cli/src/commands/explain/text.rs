@@ -183,7 +183,7 @@ impl Answer {
             (None, None) => {
                 // The verdict is the answer. Caveats, such as that the topic is empty, go on the same line.
                 let qualifiers = findings.in_reading_order().filter(|finding| finding.qualifies_verdict());
-                let qualifiers = findings.untold_losses().into_iter().chain(qualifiers.map(|it| &*it.seen));
+                let qualifiers = qualifiers.map(|it| &it.seen);
                 page.line(
                     &qualifiers.fold(self.text.clone(), |line, qualifier| format!("{line} {qualifier}")),
                 );
@@ -228,11 +228,7 @@ impl Answer {
         page.section(title, list_causes(&problems, &findings.incidents, findings.omitted_findings));
         // Beside a problem, the only notes that matter are those on dropped records.
         let notes = Vec::from_iter(notes.into_iter().filter(|note| !has_problem || note.is_loss()));
-        let mut notes = list_causes(&notes, &[], 0);
-        if !opens_with_verdict {
-            notes.extend(findings.untold_losses().map(str::to_owned));
-        }
-        page.section("Notes", notes);
+        page.section("Notes", list_causes(&notes, &[], 0));
 
         let gaps = findings.relevant_gaps(|step| complaint.is_none_or(|complaint| complaint.concerns(step)));
         let (inherent, avoidable): (Vec<_>, Vec<_>) = gaps.into_iter().partition(|gap| gap.inherent);

@@ -162,6 +162,7 @@ fn proposal(world: &World, which: u32, members: u8, old: u8, recovering: bool) -
         partition_epoch: PartitionEpoch(state.partition_epoch.0 - i32::from(old == 3) + i32::from(old == 4)),
         isr,
         recovering,
+        releases: false,
     };
     let from = world.identity(state.leader.unwrap_or(BrokerId(1)));
     Some(Command::AlterPartition(AlterPartition { from, items: vec![item] }))

@@ -66,7 +66,7 @@ fn a_voter_that_is_old_or_down_prevents_finalizing() {
     assert_blocked_by(&mut world, "Controller 102 only supports levels up to 0");
     world.control.set_voter_level(VOTER, Some(MAX_LEVEL + 1));
     finalize(&mut world).unwrap();
-    assert!(world.image.share_updates_enabled());
+    assert!(world.image.tracks_directories());
 }
 
 #[test]

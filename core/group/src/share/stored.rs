@@ -73,7 +73,7 @@ impl StoredState {
         let saves_half = 2 * ranges.len() < new.ranges.len();
         let is_snapshot_due = self.next_slot >= MAX_UPDATES
             || earlier_updates + size > UPDATES_TO_SNAPSHOT_RATIO * new.ranges.len();
-        if !saves_half || is_snapshot_due || !op.cx.image.share_updates_enabled() {
+        if !saves_half || is_snapshot_due {
             self.replace(op, key, new);
             return;
         }

@@ -7,7 +7,7 @@ use minikafka_group::share::{
     ShareOffset, ShareOutput, ShareSettings, StartAt, StateCall, StateRequest,
 };
 use minikafka_group::{Body, Response};
-use minikafka_metadata::{MINIKAFKA_VERSION, Record, SHARE_UPDATES_LEVEL};
+use minikafka_metadata::Record;
 use minikafka_model::batch::{BatchBuilder, CompressionType};
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition};
 use minikafka_wire::consumer_offsets::{DeliveryRange, SharePartitionState};
@@ -406,10 +406,6 @@ fn load(coordinator: &mut Fixture, index: i32) -> SharePartitionState {
     call_state(coordinator, index, request).unwrap()
 }
 
-fn enable_updates(coordinator: &mut Fixture) {
-    coordinator.apply(Record::FeatureLevel { name: MINIKAFKA_VERSION.into(), level: SHARE_UPDATES_LEVEL });
-}
-
 fn stored_bytes(coordinator: &Fixture) -> usize {
     coordinator.log.records.values().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len())).sum()
 }
@@ -457,18 +453,12 @@ fn a_reset_makes_the_topic_known_and_may_ask_for_the_configured_start() {
 }
 
 #[test]
-fn an_acknowledgement_stores_its_change_once_every_broker_can_read_that() {
+fn an_acknowledgement_stores_only_its_change() {
     let mut coordinator = coordinator();
     let mut leader = Leader::new(0, &[(0, 2000)]);
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     for offset in 0..2000 {
-        if offset == 100 {
-            assert!(
-                !coordinator.log.records.values().any(|(key, _)| key.starts_with(&1001_i16.to_be_bytes()))
-            );
-            enable_updates(&mut coordinator);
-        }
         leader.acknowledge("a", offset, offset, if offset % 10 == 0 { RELEASE } else { ACCEPT });
         assert_eq!(leader.exchange(&mut coordinator), [ErrorCode::None]);
     }
@@ -493,7 +483,6 @@ fn updates_rebuild_the_state_whatever_compaction_has_removed() {
     };
     let mut rng = fastrand::Rng::with_seed(1);
     let mut coordinator = coordinator();
-    enable_updates(&mut coordinator);
     let mut state = load(&mut coordinator, 0);
     let mut window = std::collections::BTreeMap::new();
     for _ in 0..1500 {
@@ -540,7 +529,6 @@ fn live_updates(coordinator: &mut Fixture) -> usize {
 fn a_smaller_state_has_fewer_updates_and_none_has_more_than_500() {
     for (ranges, updates) in [(18, 32), (400, 500)] {
         let mut coordinator = coordinator();
-        enable_updates(&mut coordinator);
         let mut state = load(&mut coordinator, 0);
         (0..600).for_each(|_| write_scattered(&mut coordinator, &mut state, ranges, 1));
         assert_eq!(live_updates(&mut coordinator), updates);
@@ -550,7 +538,6 @@ fn a_smaller_state_has_fewer_updates_and_none_has_more_than_500() {
 #[test]
 fn a_snapshot_deletes_the_large_updates_before_it() {
     let mut coordinator = coordinator();
-    enable_updates(&mut coordinator);
     let mut state = load(&mut coordinator, 0);
     for (ranges, changed, updates) in [(100, 0, 0), (100, 40, 1), (0, 0, 0)] {
         write_scattered(&mut coordinator, &mut state, ranges, changed);

@@ -4,12 +4,15 @@
 //! the leaders whose partitions have changed, such followers, and then the replicas for which only a setting or
 //! a registration has changed. Deletions come first, because a topic that was deleted and created again needs
 //! the same directory names. Each replica gets the image in one step (`replica_update.rs`).
+//!
+//! Creating 10,000 logs takes seconds, and a failover must not wait for that. So one call creates only some of
+//! them. The broker then applies any newer metadata, and otherwise an empty change, which creates the next ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use minikafka_metadata::{ConfigResource, Delta, LocalPlan, MINIKAFKA_VERSION, local_plan};
+use minikafka_metadata::{ConfigResource, Delta, LocalPlan, local_plan};
 use minikafka_model::{TopicId, TopicPartition, seeded_bug};
 
 use super::assignments::AssignedSince;
@@ -45,7 +48,12 @@ impl<H: Clone> LogManager<H> {
             }
             State::Running(logs) => {
                 logs.image = image;
-                self.apply_delta(rt, logs, delta);
+                if delta.is_empty() && !logs.uncreated.is_empty() {
+                    self.create_next_logs(rt, logs);
+                } else {
+                    self.apply_delta(rt, logs, delta);
+                }
+                self.has_uncreated_logs.store(!logs.uncreated.is_empty(), Ordering::Release);
             }
             State::Closed => {}
         }
@@ -57,23 +65,46 @@ impl<H: Clone> LogManager<H> {
         Ok(())
     }
 
+    /// Whether an earlier change has left logs to create. [`LogManager::apply`] with an empty delta goes on with them.
+    pub fn has_uncreated_logs(&self) -> bool {
+        self.has_uncreated_logs.load(Ordering::Acquire) && !self.has_failed()
+    }
+
+    /// Creates the next of the logs that an earlier change has left.
+    fn create_next_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
+        let next = std::iter::from_fn(|| logs.uncreated.pop_first()).take(self.config.new_logs_per_step);
+        let next = Vec::from_iter(next);
+        self.open_logs(rt, logs, next.iter().map(|at| (*at, Source::New)).collect());
+        logs.update_replicas(rt, &next);
+        if logs.uncreated.is_empty() {
+            rt.leaders_ready();
+        }
+    }
+
     /// Applies the change that has led to `logs.image`.
     fn apply_delta(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, delta: &Delta) {
         let plan = local_plan(&logs.image, delta, self.config.broker);
         let changed: BTreeSet<TopicPartition> = plan.lead.keys().chain(plan.follow.keys()).copied().collect();
-        let not_hosted = changed.iter().filter(|at| !logs.hosted.contains_key(at));
-        let new_logs: Vec<_> = not_hosted.map(|at| (*at, Source::New)).collect();
+        let not_hosted =
+            changed.iter().filter(|at| !logs.hosted.contains_key(at) && !logs.uncreated.contains(at));
+        let mut new_logs: Vec<_> = not_hosted.map(|at| (*at, Source::New)).collect();
         self.checkpoint_before_use(rt, logs, delta, &plan, &new_logs);
 
         self.remove_replicas(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());
         let reconfigured = self.resolve_changed_settings(rt, logs, &delta.configs);
+        let left = new_logs.split_off(new_logs.len().min(self.config.new_logs_per_step));
+        logs.uncreated.extend(left.iter().map(|(at, _)| *at));
         self.open_logs(rt, logs, new_logs);
-        logs.update_being_added(changed.iter().copied());
+        let hosted = Vec::from_iter(changed.iter().copied().filter(|at| logs.hosted.contains_key(at)));
+        logs.update_being_added(hosted);
 
-        // Clients wait only for the leaders.
+        // Clients wait only for the leaders. They see a large topic once it has its logs, or with the next change.
         logs.update_replicas(rt, plan.lead.keys());
-        rt.leaders_ready();
+        if left.is_empty() {
+            rt.leaders_ready();
+        }
         logs.update_replicas(rt, plan.follow.keys());
+        self.note_final_log_ends(rt, logs, plan.follow.keys());
 
         let affected =
             if delta.brokers.is_empty() { reconfigured } else { logs.hosted.keys().copied().collect() };
@@ -104,7 +135,7 @@ impl<H: Clone> LogManager<H> {
         seeded_bug!(self.config, HistoryOmitsSettings => let changes_what_is_kept = false);
         let has_new_epoch =
             plan.lead.values().chain(plan.follow.values()).any(|replica| replica.leader_epoch_rose);
-        let may_have_founding_id = delta.features.contains(MINIKAFKA_VERSION);
+        let may_have_founding_id = !delta.features.is_empty();
         if changes_what_is_kept || has_new_epoch || may_have_founding_id {
             self.checkpoint_history(rt, logs);
         }

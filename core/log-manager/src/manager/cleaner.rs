@@ -7,6 +7,9 @@
 //!        +------ none is left: log.cleaner.backoff.ms -----+
 //! ```
 //!
+//! If a step hangs on the disk, the broker starts another thread. So a step holds no lock of the cleaner while it
+//! works, and marks its log as busy instead.
+//!
 //! A round changes a log only while the metadata is current, the topic still has the settings that the round
 //! started with, and the replica is not known to be damaged.
 //!
@@ -24,7 +27,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{Mono, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Backlog, CompactionError, Log, LogError, Shortage, SyncUpto};
 
-use super::cleaner_schedule::{Cleaner, DueLog, Failures, Limits, MAX_PAUSE, Running};
+use super::cleaner_schedule::{DueLog, Failures, Limits, MAX_PAUSE, Running, Step};
 use super::syncs::sync_now;
 use super::{Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
@@ -73,28 +76,46 @@ impl<H: Clone> LogManager<H> {
             return Some(MAX_PAUSE);
         };
 
-        let cleaner = &mut *lock(&self.cleaner);
-        if cleaner.pause(&limits, rt.now().mono).is_zero() {
-            cleaner.last_step_bytes = 0;
-            if let Some(running) = cleaner.running.take() {
-                let hosted = running.hosted.clone();
-                self.with_reserve(rt, &hosted, || self.continue_round(rt, cleaner, running, &limits));
-            } else if lock(&self.lease).current(rt.now().mono).is_none() {
-                // The topics' settings may be stale, so nothing new begins.
-                return Some(limits.backoff.min(MAX_PAUSE));
-            } else if let Some(at) = cleaner.queue.pop() {
-                cleaner.running = self.start_round(rt, cleaner, at, &limits);
-            } else {
-                self.search(rt, cleaner, &limits);
-            }
-            cleaner.last_step = rt.now().mono;
-
-            let mut stats = lock(&self.cleaner_stats);
-            stats.io_bytes += cleaner.last_step_bytes;
-            stats.buffer_bytes = cleaner.running.as_ref().map_or(0, |running| running.round.buffer_bytes());
-            stats.uncleanable = cleaner.failed.len();
+        let pause = lock(&self.cleaner).pause(&limits, rt.now().mono);
+        if !pause.is_zero() {
+            return Some(pause);
         }
+        let is_current = lock(&self.lease).current(rt.now().mono).is_some();
+        let Some(step) = lock(&self.cleaner).next_step(is_current) else {
+            return Some(limits.backoff.min(MAX_PAUSE));
+        };
+
+        let mut io_bytes = 0;
+        match step {
+            Step::Search => self.search(rt, &limits),
+            Step::Start(at) => self.keep_round(at, self.start_round(rt, at, &limits)),
+            Step::Continue(mut running) => {
+                let hosted = running.hosted.clone();
+                let io_before = running.round.stats().io_bytes;
+                let goes_on =
+                    self.with_reserve(rt, &hosted, || self.continue_round(rt, &mut running, &limits));
+                io_bytes = running.round.stats().io_bytes - io_before;
+                self.keep_round(hosted.at, goes_on.then_some(*running));
+            }
+        }
+
+        let mut cleaner = lock(&self.cleaner);
+        cleaner.last_step = rt.now().mono;
+        cleaner.last_step_bytes = io_bytes;
+        let mut stats = lock(&self.cleaner_stats);
+        stats.io_bytes += io_bytes;
+        stats.buffer_bytes = cleaner.running.iter().map(|running| running.round.buffer_bytes()).sum();
+        stats.uncleanable = cleaner.failed.len();
         Some(cleaner.pause(&limits, rt.now().mono))
+    }
+
+    /// Keeps a log's round for its next step. Without a round, the log is no longer busy.
+    fn keep_round(&self, at: TopicPartition, running: Option<Running<H>>) {
+        let mut cleaner = lock(&self.cleaner);
+        if running.is_none() {
+            cleaner.busy.remove(&at);
+        }
+        cleaner.running.extend(running);
     }
 
     fn cleaner_enabled(&self) -> bool {
@@ -141,9 +162,9 @@ impl<H: Clone> LogManager<H> {
         work()
     }
 
-    /// Abandons the current round and removes its temporary file.
+    /// Abandons the rounds in progress and removes their temporary files.
     pub(super) fn stop_cleaner(&self) {
-        lock(&self.cleaner).running = None;
+        lock(&self.cleaner).running.clear();
     }
 
     /// Tells the operator at start-up which topics are subject to compaction.
@@ -159,37 +180,45 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Assesses the compacted logs, and queues those that are due.
-    fn search(&self, rt: &impl Runtime<Handle = H>, cleaner: &mut Cleaner<H>, limits: &Limits) {
+    fn search(&self, rt: &impl Runtime<Handle = H>, limits: &Limits) {
         let compacted: Vec<_> =
             self.with_logs(|logs| logs.compacted().cloned().collect()).unwrap_or_default();
         // Forget the failures of logs that are gone, or no longer compacted.
-        cleaner.failed.retain(|at, _| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
+        lock(&self.cleaner)
+            .failed
+            .retain(|at, _| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
 
         // A full disk makes searches more frequent. The additional ones visit only the internal topics, and
         // stay out of the metrics.
         let now = rt.now().mono;
-        let only_urgent = limits.disk_full
-            && !cleaner.behind
-            && now.since(self.cleaner_stats().last_search) < limits.backoff;
+        let is_behind = lock(&self.cleaner).behind;
+        let only_urgent =
+            limits.disk_full && !is_behind && now.since(self.cleaner_stats().last_search) < limits.backoff;
 
         let mut due = Vec::new();
         let mut max_ratio = 0.0;
         for hosted in compacted.iter().filter(|hosted| !only_urgent || hosted.is_internal()) {
+            if !lock(&self.cleaner).busy.insert(hosted.at) {
+                continue;
+            }
             let closed = self.with_reserve(rt, hosted, || self.roll_and_sync_segments(rt, hosted));
-            match closed.and_then(|()| self.assess(rt, hosted)) {
+            let assessed = closed.and_then(|()| self.assess(rt, hosted));
+            lock(&self.cleaner).busy.remove(&hosted.at);
+
+            match assessed {
                 Ok(backlog) => {
                     max_ratio = backlog.dirty_ratio.max(max_ratio);
                     if backlog.due {
                         let is_urgent = self.is_urgent(hosted);
                         due.push(DueLog { at: hosted.at, is_urgent, dirty_ratio: backlog.dirty_ratio });
                     } else {
-                        cleaner.failed.remove(&hosted.at);
+                        lock(&self.cleaner).failed.remove(&hosted.at);
                     }
                 }
-                Err(error) => self.round_failed(rt, cleaner, hosted, &error),
+                Err(error) => self.round_failed(rt, hosted, &error),
             }
         }
-        cleaner.set_queue(rt, due, limits);
+        lock(&self.cleaner).set_queue(rt, due, limits);
 
         if only_urgent {
             return;
@@ -255,7 +284,6 @@ impl<H: Clone> LogManager<H> {
     fn start_round(
         &self,
         rt: &impl Runtime<Handle = H>,
-        cleaner: &mut Cleaner<H>,
         at: TopicPartition,
         limits: &Limits,
     ) -> Option<Running<H>> {
@@ -264,7 +292,7 @@ impl<H: Clone> LogManager<H> {
             Ok(backlog) if backlog.due => backlog,
             Ok(_) => return None,
             Err(error) => {
-                self.round_failed(rt, cleaner, &hosted, &error);
+                self.round_failed(rt, &hosted, &error);
                 return None;
             }
         };
@@ -277,23 +305,20 @@ impl<H: Clone> LogManager<H> {
         if let Err(error) = self.with_reserve(rt, &hosted, || sync_now(rt, &hosted.handle, SyncUpto::End))
             && !error.is_resource_exhaustion()
         {
-            self.round_failed(rt, cleaner, &hosted, &error.into());
+            self.round_failed(rt, &hosted, &error.into());
             return None;
         }
         Some(Running { hosted, round, started: rt.now().mono })
     }
 
-    /// Takes one step of a round, and puts the round back into `cleaner` unless it has completed or failed.
+    /// Takes one step of a round, and returns whether the round goes on.
     fn continue_round(
         &self,
         rt: &impl Runtime<Handle = H>,
-        cleaner: &mut Cleaner<H>,
-        mut running: Running<H>,
+        running: &mut Running<H>,
         limits: &Limits,
-    ) {
-        debug_assert!(cleaner.running.is_none(), "the cleaner runs one round at a time");
-        let Running { hosted, round, .. } = &mut running;
-        let io_before = round.stats().io_bytes;
+    ) -> bool {
+        let Running { hosted, round, .. } = running;
         let is_complete = if round.needs_log() {
             self.with_cleanable_log(rt, hosted, |log, _| log.advance_round(round)).and_then(|result| result)
         } else if self.with_logs(|logs| logs.still_compacts(hosted)) == Some(true) {
@@ -302,23 +327,23 @@ impl<H: Clone> LogManager<H> {
         } else {
             Err(CompactionError::Interrupted)
         };
-        cleaner.last_step_bytes = round.stats().io_bytes - io_before;
 
         match is_complete {
-            Ok(false) => cleaner.running = Some(running),
-            Ok(true) => self.round_completed(rt, cleaner, &running),
-            Err(error) => self.round_failed(rt, cleaner, hosted, &error),
+            Ok(false) => return true,
+            Ok(true) => self.round_completed(rt, running),
+            Err(error) => self.round_failed(rt, hosted, &error),
         }
+        false
     }
 
     /// Reports a completed round, and adds it to the metrics.
-    fn round_completed(&self, rt: &impl Runtime, cleaner: &mut Cleaner<H>, running: &Running<H>) {
+    fn round_completed(&self, rt: &impl Runtime, running: &Running<H>) {
         let Running { hosted, round, started } = running;
         let done = round.stats();
-        if done.buffer_full {
-            cleaner.behind = true;
-        }
+        let mut cleaner = lock(&self.cleaner);
+        cleaner.behind |= done.buffer_full;
         cleaner.failed.remove(&hosted.at);
+        drop(cleaner);
 
         rt.emit(LogEvent::LogCompacted {
             topic: hosted.topic.to_string(),
@@ -379,13 +404,7 @@ impl<H: Clone> LogManager<H> {
 
     /// Counts a failure, which delays the log's next attempt, and reports the first of a series. An
     /// interruption does not count as a failure.
-    fn round_failed(
-        &self,
-        rt: &impl Runtime<Handle = H>,
-        cleaner: &mut Cleaner<H>,
-        hosted: &Hosted<H>,
-        error: &CompactionError,
-    ) {
+    fn round_failed(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, error: &CompactionError) {
         match error {
             CompactionError::Interrupted => return,
             // Damage below the log start offset needs no repair, because retention will delete that segment.
@@ -397,8 +416,10 @@ impl<H: Clone> LogManager<H> {
             _ => {}
         }
 
+        let mut cleaner = lock(&self.cleaner);
         let count = cleaner.failed.get(&hosted.at).map_or(1, |failures| failures.count.saturating_add(1));
         cleaner.failed.insert(hosted.at, Failures { count, last: rt.now().mono });
+        drop(cleaner);
         if count == 1 {
             let topic = hosted.topic.to_string();
             let partition = hosted.at.partition.0;

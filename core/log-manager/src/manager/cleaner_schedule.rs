@@ -4,7 +4,7 @@
 //! throttle sets the pause after a step. The backoff sets the pause after the last round. On a full disk the
 //! logs of internal topics are *urgent*, because only compaction can free their space.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::config::{Key, keys};
@@ -73,13 +73,20 @@ pub(super) struct DueLog {
     pub(super) dirty_ratio: f64,
 }
 
-/// The round in progress.
+/// A round in progress.
 #[derive(Debug)]
 pub(super) struct Running<H> {
     /// The replica, with the settings that the round started with.
     pub(super) hosted: Hosted<H>,
     pub(super) round: Round,
     pub(super) started: Mono,
+}
+
+/// What one call of the cleaner does.
+pub(super) enum Step<H> {
+    Search,
+    Start(TopicPartition),
+    Continue(Box<Running<H>>),
 }
 
 /// The consecutive failures of one log. Each attempt may fill the disk, so retries become rarer.
@@ -104,7 +111,10 @@ impl Failures {
 pub(super) struct Cleaner<H> {
     /// The logs that were due at the last search. The next is taken from the end.
     pub(super) queue: Vec<TopicPartition>,
-    pub(super) running: Option<Running<H>>,
+    /// The rounds that wait for their next step. There are several only after a step has hung.
+    pub(super) running: Vec<Running<H>>,
+    /// The logs that have a round, or that a search is working on. Other steps pass over them.
+    pub(super) busy: BTreeSet<TopicPartition>,
     /// A round ended with a full buffer, so the next search follows without a backoff.
     pub(super) behind: bool,
     /// The logs whose last attempt failed.
@@ -119,7 +129,8 @@ impl<H> Cleaner<H> {
     pub(super) fn new(now: Mono) -> Cleaner<H> {
         Cleaner {
             queue: Vec::new(),
-            running: None,
+            running: Vec::new(),
+            busy: BTreeSet::new(),
             behind: false,
             failed: BTreeMap::new(),
             last_step: now,
@@ -130,10 +141,6 @@ impl<H> Cleaner<H> {
     /// Replaces the queue, so that urgent logs are compacted first and then the dirtiest. It leaves out those
     /// that have failed too recently.
     pub(super) fn set_queue(&mut self, rt: &impl Runtime, mut due: Vec<DueLog>, limits: &Limits) {
-        debug_assert!(
-            self.running.is_none() && self.queue.is_empty(),
-            "a search waits for all queued rounds"
-        );
         due.retain(|log| {
             let backoff = if log.is_urgent { limits.urgent_backoff() } else { limits.backoff };
             self.failed.get(&log.at).is_none_or(|failures| failures.may_retry(backoff, rt.now().mono))
@@ -144,9 +151,26 @@ impl<H> Cleaner<H> {
         self.behind = false;
     }
 
+    /// Chooses the next step, and marks its log as busy. Nothing new begins unless the metadata `is_current`,
+    /// because the topics' settings may be stale.
+    pub(super) fn next_step(&mut self, is_current: bool) -> Option<Step<H>> {
+        if let Some(running) = self.running.pop() {
+            return Some(Step::Continue(Box::new(running)));
+        }
+        if !is_current {
+            return None;
+        }
+        while let Some(at) = self.queue.pop() {
+            if self.busy.insert(at) {
+                return Some(Step::Start(at));
+            }
+        }
+        Some(Step::Search)
+    }
+
     /// The time until the backoff or the throttle allows the next step, but at most [`MAX_PAUSE`].
     pub(super) fn pause(&self, limits: &Limits, now: Mono) -> Duration {
-        let is_idle = self.running.is_none() && self.queue.is_empty() && !self.behind;
+        let is_idle = self.running.is_empty() && self.queue.is_empty() && !self.behind;
         let pause = if is_idle {
             if limits.disk_full { limits.urgent_backoff() } else { limits.backoff }
         } else {

@@ -34,6 +34,7 @@ impl<H: Clone> LogManager<H> {
 
         rt.remove(partitions);
         for at in partitions {
+            logs.uncreated.remove(at);
             if let Some(hosted) = logs.hosted.remove(at) {
                 self.remove_replica(rt, logs, &hosted);
             }

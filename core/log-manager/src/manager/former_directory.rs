@@ -1,5 +1,6 @@
 //! Handles a start on a *former directory*: a log directory that the broker had used before it ran on another
-//! one. Its logs may lack committed records. Trusting them would lose data:
+//! one. This applies only until the cluster is finalized, after which the metadata says which of the logs are
+//! displaced (`displaced.rs`). Any of them may lack committed records. Trusting them would lose data:
 //!
 //! 1. Broker 3 has 100 records. It starts without its disk, catches up, and is the last leader at offset 300.
 //! 2. The disk is mounted again, and broker 3 is elected as the last known leader.
@@ -40,18 +41,20 @@ impl<H: Clone> LogManager<H> {
     /// Marks all `replicated` logs as superseded if the broker starts on a former directory, or if the file
     /// that lists the superseded logs is damaged. Logs that are not in `replicated` lose their marks.
     ///
-    /// A partition with a single replica has no other log to compare with. It is not marked, and an event
-    /// warns that it may have lost records.
+    /// A partition with a single replica has no other log to compare with. Unless its log is absent and
+    /// so `awaited`, it goes on, and an event warns that it may have lost records.
     pub(super) fn mark_superseded_logs(
         &self,
         rt: &impl Runtime,
         image: &RegisteredImage,
         replicated: &BTreeSet<TopicPartition>,
+        awaited: &BTreeSet<TopicPartition>,
         superseded: &mut MarkedLogs,
     ) {
         let broker = self.config.broker;
         let directory = self.store.identity.directory;
-        let is_on_former_directory = self.is_on_former_directory(image);
+        let is_on_former_directory = self.is_on_former_directory(image) && !self.is_tracked(image);
+        seeded_bug!(self.config, FormerDirectoryReportedAsLoss => let is_on_former_directory = self.is_on_former_directory(image));
         seeded_bug!(self.config, FormerDirectoryTrusted => let is_on_former_directory = false);
 
         if is_on_former_directory || superseded.is_damaged() {
@@ -63,7 +66,9 @@ impl<H: Clone> LogManager<H> {
         }
 
         rt.emit(LogEvent::FormerDirectory { directory: directory.to_string() });
-        for (at, _) in image.partitions().filter(|(_, state)| state.replicas == [broker]) {
+        let sole =
+            image.partitions().filter(|(at, state)| state.replicas == [broker] && !awaited.contains(at));
+        for (at, _) in sole {
             let Some(topic) = image.topic_name(at.topic) else { continue };
             let reason = "the only replica is served from a former directory, without any records that the broker \
                           has since written to another";
@@ -89,8 +94,8 @@ impl<H: Clone> LogManager<H> {
     /// Returns the message that tells the operator why a superseded log takes no writes, and what to do.
     pub(super) fn superseded_reason(&self, topic: &str, at: TopicPartition) -> String {
         format!(
-            "it is in a former directory of this broker and may lack committed records, so it takes no writes until \
-             every other replica has reported. Start their brokers. If one is gone for good, accept the loss of what \
+            "this broker has had a newer version of it in another directory, so it takes no writes until every \
+             other replica has reported. Start their brokers. If one is gone for good, accept the loss of what \
              only that one had: create {} and restart this broker or, for all partitions of the topic, set \
              unclean.leader.election.enable=true and unset it once writes work. If the partition has no leader, also run \
              `minikafka leader elect {topic} --partition {} --type unclean`",

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_metadata::PartitionState;
+use minikafka_metadata::{DirectoryKind, PartitionState};
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, TopicPartition};
 use minikafka_replication::{PartitionMetadata, ReplicaMetadata, brokers_of};
 use minikafka_storage::{CheckpointName, Log, LogConfig};
@@ -29,8 +29,11 @@ pub(super) struct Logs<H> {
     pub(super) broker: BrokerId,
     /// The metadata that was applied last.
     pub(super) image: RegisteredImage,
-    /// Every replica that is assigned to this broker, even if its log could not be opened.
+    /// Every replica that is assigned to this broker, even if its log could not be opened, except for
+    /// those in `uncreated`.
     pub(super) hosted: BTreeMap<TopicPartition, Hosted<H>>,
+    /// The new replicas that wait for their turn, because one change has assigned very many.
+    pub(super) uncreated: BTreeSet<TopicPartition>,
     /// The hosted replicas whose logs are unopened or damaged.
     pub(super) unhealthy: BTreeMap<TopicPartition, Condition>,
     /// The replicas that have set their damaged files aside, and copy the leader's log.
@@ -49,8 +52,8 @@ pub(super) struct Logs<H> {
     /// The replicated logs of which this broker has had a newer version in another log directory
     /// (`former_directory.rs`). A log stays here until it leads or has caught up.
     pub(super) superseded: MarkedLogs,
-    /// The replicated logs that were absent at start-up, but may still exist on a previous disk
-    /// (`new_directory.rs`). A log stays here until it is in sync.
+    /// The logs that were absent at start-up, but may still exist in another directory
+    /// (`displaced.rs`). A log stays here until it is in sync.
     pub(super) new_logs: MarkedLogs,
     /// The logs that the operator has copied files over. A log stays here until its restored records are
     /// committed or truncated. See `Replica::mark_records_restored`.
@@ -111,6 +114,7 @@ impl<H> Logs<H> {
             broker,
             image,
             hosted: BTreeMap::new(),
+            uncreated: BTreeSet::new(),
             unhealthy: BTreeMap::new(),
             copying: BTreeMap::new(),
             unverified: BTreeSet::new(),
@@ -131,7 +135,10 @@ impl<H> Logs<H> {
     /// former directory. False during a repair, which has its own rules for becoming the leader.
     pub(super) fn is_older_copy(&self, at: TopicPartition) -> bool {
         let may_be_backup = self.older_copies.as_ref().is_some_and(|copies| copies.contains(&at));
-        (may_be_backup || self.superseded.contains(at)) && !self.copying.contains_key(&at)
+        let has_old_files =
+            self.image.directory(self.broker).is_some_and(|it| it.kind != DirectoryKind::Empty)
+                && self.image.partition(at).is_some_and(|state| state.displacement.contains(self.broker));
+        (may_be_backup || has_old_files || self.superseded.contains(at)) && !self.copying.contains_key(&at)
     }
 
     /// Whether a repair in progress keeps an earlier log of this replica in a `*-damaged` directory.
@@ -231,15 +238,9 @@ impl<H: Clone> Hosted<H> {
     }
 }
 
-/// Whether `broker` will be elected even if its log has lost records: it is the last known leader, or the
-/// only member of the ISR.
-pub(super) fn leads_next(broker: BrokerId, state: &PartitionState) -> bool {
-    state.last_known_elr == Some(broker) || state.isr == [broker]
-}
-
 /// Whether other replicas will truncate to the log of `broker`, although they may have kept more.
 pub(super) fn others_will_follow(broker: BrokerId, state: &PartitionState) -> bool {
-    leads_next(broker, state) && state.replicas.len() > 1
+    state.leads_next(broker) && state.replicas.len() > 1
 }
 
 #[cfg(all(test, debug_assertions))]

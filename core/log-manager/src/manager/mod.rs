@@ -11,13 +11,13 @@ mod cleaner_schedule;
 mod clock;
 mod copying;
 mod departures;
+mod displaced;
 mod errors;
 mod former_directory;
 mod logs;
 mod lost_metadata;
 mod maintenance;
 mod name_conflicts;
-mod new_directory;
 mod open_logs;
 mod outdated_directory;
 mod removals;
@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use minikafka_metadata::FinalLogEnd;
 use minikafka_model::{
     ClusterId, LeaderEpoch, Mono, PartitionIndex, SteadyClock, TopicPartition, seeded_bug,
 };
@@ -45,6 +46,7 @@ use crate::backlog::DiskBacklog;
 use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::{RepairStage, RepairStatus};
 use crate::garbage::{Garbage, GarbageQueue};
+use crate::incarnation_file::IncarnationFile;
 use crate::metadata::{Current, MetadataLease};
 use crate::metadata_checkpoint::MetadataCheckpoint;
 use crate::runtime::Runtime;
@@ -76,6 +78,10 @@ pub struct LogManager<H> {
     assigned_since: Mutex<assignments::AssignedSince>,
     /// The last registration of this broker's id in that metadata.
     last_registration: Mutex<Option<outdated_directory::Registration>>,
+    /// The incarnations that have run on this directory.
+    incarnations: Mutex<IncarnationFile>,
+    /// See [`LogManager::final_log_ends`].
+    final_log_ends: Mutex<BTreeMap<TopicPartition, FinalLogEnd>>,
     /// The durable record of how much metadata this broker has applied.
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
     /// When each periodic job runs next.
@@ -108,6 +114,8 @@ pub struct LogManager<H> {
     failed: AtomicBool,
     /// Whether the lists in `marked_logs.rs` are durable. See [`LogManager::may_unfence`].
     has_saved_marks: AtomicBool,
+    /// Whether `Logs::uncreated` has an entry, for a reader that must not wait for the main lock.
+    has_uncreated_logs: AtomicBool,
 }
 
 /// The phases of a log manager, in their order.
@@ -146,6 +154,7 @@ impl<H: Clone> LogManager<H> {
         reserve.keep_held_bytes();
         reserve.check(now);
 
+        let incarnations = IncarnationFile::read(&*store.disk, path)?;
         let checkpoint = MetadataCheckpoint::read(&*store.disk, path, store.identity.previous_epoch)?;
 
         // The `*-delete` directories are removed without delay: their deletion was decided before the
@@ -166,6 +175,8 @@ impl<H: Clone> LogManager<H> {
             reserve,
             space: Mutex::default(),
             state: Mutex::new(State::AwaitingMetadata(Box::new(inventory))),
+            incarnations: Mutex::new(incarnations),
+            final_log_ends: Mutex::default(),
             metadata_checkpoint: Mutex::new(checkpoint),
             assigned_since: Mutex::default(),
             last_registration: Mutex::default(),
@@ -183,6 +194,7 @@ impl<H: Clone> LogManager<H> {
             scrub_passes: AtomicU64::new(0),
             scrubbed_bytes: AtomicU64::new(0),
             failed: AtomicBool::new(false),
+            has_uncreated_logs: AtomicBool::new(false),
             has_saved_marks: AtomicBool::new(false),
         })
     }

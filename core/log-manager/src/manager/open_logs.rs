@@ -8,8 +8,8 @@
 //! - *Damaged*: its repair begins. This includes an intact log that may lack committed records, which must
 //!   be compared with the other replicas before it leads.
 //!
-//! An intact log may lack records after a crash, if it was restored from a backup (an *older copy*), or if it
-//! is in a *former directory*, one that the broker used before it ran on another.
+//! An intact log may lack records after a crash, if it may have been restored from a backup (an *older
+//! copy*), or if the broker has had a newer version in another directory (it is *superseded*).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use minikafka_model::{Offset, TopicPartition, WallMs, seeded_bug};
 use minikafka_replication::{Replica, Severity};
 use minikafka_storage::{Checkpoint, Log, LogConfig, LogError};
 
-use super::logs::{leads_next, others_will_follow};
+use super::logs::others_will_follow;
 use super::lost_metadata::UNVERIFIED;
 use super::{Condition, Hosted, LogManager, Logs};
 use crate::config::SeededBug;
@@ -54,10 +54,12 @@ struct LogProvenance {
     high_watermark: Option<Offset>,
     /// The files may come from a backup, or from a former directory.
     is_older_copy: bool,
-    /// The files are in a former directory: the broker has run on another one since.
+    /// The broker has had a newer version of the log in another directory.
     is_superseded: bool,
-    /// The log was absent at a start of the broker, and has not been in sync since (`new_directory.rs`).
-    is_new: bool,
+    /// The replica's newest log is in another directory (`displaced.rs`).
+    is_displaced: bool,
+    /// The operator has put this log in the place of one that the partition waited for.
+    is_substitute: bool,
     /// The log has grown while its broker was stopped, so the operator has copied files over it.
     is_restored: bool,
     /// This broker will be elected even if its log has lost records, because it is the last known leader or
@@ -69,9 +71,9 @@ struct LogProvenance {
 }
 
 impl LogProvenance {
-    /// Whether the followers would truncate to a log from a former directory.
+    /// Whether the partition would go on with a log that has been superseded.
     fn is_superseded_leader(self) -> bool {
-        self.is_superseded && self.others_will_follow
+        self.is_superseded && self.leads_next
     }
 }
 
@@ -305,12 +307,12 @@ impl<H: Clone> LogManager<H> {
                 (log, defect)
             }
             // `ReadOnly` promises that the log is complete, so a follower that is behind could copy it and
-            // take over. A log in a former directory may lack records at its end, so it gets `TailLost`
+            // take over. A superseded log may lack records at its end, so it gets `TailLost`
             // instead.
             Opened::Damaged { log, severity: Severity::ReadOnly, reason }
                 if provenance.is_superseded_leader() =>
             {
-                let reason = format!("it is in a former directory, and {reason}");
+                let reason = format!("it has had a newer version in another directory, and {reason}");
                 (log, Defect { severity: Severity::TailLost(plan.committed), reason })
             }
             Opened::Damaged { log, severity, reason } => (log, Defect { severity, reason }),
@@ -337,17 +339,22 @@ impl<H: Clone> LogManager<H> {
         // its place counts as an older copy too, so that the followers do not truncate to it unchecked.
         let has_files = matches!(plan.source, Source::Existing(_));
         let replaces_absent_log = logs.outdated_since.is_some() && others_will_follow;
+        let leads_next = state.is_some_and(|state| state.leads_next(self.config.broker));
+        let is_listed_as_displaced = state.is_some_and(|state| self.is_displaced(state));
         let is_new = logs.new_logs.contains(plan.at);
-        let leads_next = state.is_some_and(|state| leads_next(self.config.broker, state));
-        // The operator may have copied only a part of a backup over the new log.
-        let may_be_half_copied = is_new && has_files && leads_next && !logs.copying.contains_key(&plan.at);
+        // The operator has copied a backup here, or asked for an empty log. The backup may be incomplete.
+        let is_substitute = is_new
+            && leads_next
+            && !logs.copying.contains_key(&plan.at)
+            && (has_files || (is_listed_as_displaced && matches!(plan.source, Source::New)));
 
         LogProvenance {
             high_watermark: directory.checkpointed(Checkpoint::HighWatermark, &plan.topic, plan.at.partition),
-            is_older_copy: may_be_half_copied
+            is_older_copy: is_substitute
                 || (logs.is_older_copy(plan.at) && (has_files || replaces_absent_log)),
-            is_superseded: logs.superseded.contains(plan.at),
-            is_new,
+            is_superseded: logs.superseded.contains(plan.at) || (is_listed_as_displaced && !is_substitute),
+            is_displaced: is_listed_as_displaced || is_new,
+            is_substitute,
             is_restored: logs.restored.contains(plan.at),
             leads_next,
             others_will_follow,
@@ -373,7 +380,7 @@ impl<H: Clone> LogManager<H> {
         if provenance.is_superseded_leader() {
             // `Superseded` waits for every follower without a time limit, `Outdated` only briefly.
             if plan.accepts_loss {
-                let reason = "it is in a former directory, and waits a few seconds for its followers";
+                let reason = "its loss is accepted, and it waits a few seconds for its followers";
                 return Some(Defect { severity: Severity::Outdated, reason: reason.to_owned() });
             }
             let reason = self.superseded_reason(&plan.topic, plan.at);
@@ -381,7 +388,8 @@ impl<H: Clone> LogManager<H> {
         }
 
         let committed = provenance.high_watermark.unwrap_or(Offset::ZERO);
-        let is_older_leader = provenance.is_older_copy && provenance.others_will_follow;
+        let is_older_leader =
+            provenance.is_substitute || (provenance.is_older_copy && provenance.others_will_follow);
         seeded_bug!(self.config, OlderCopyLeadsUnchecked => let is_older_leader = false);
         seeded_bug!(self.config, OlderCopyCountsAsShortened => let is_older_leader = is_older_leader && end >= committed);
         if is_older_leader {
@@ -414,7 +422,13 @@ impl<H: Clone> LogManager<H> {
         if is_shortened {
             replica.mark_shortened();
         }
-        if provenance.is_restored || provenance.is_new || provenance.is_older_copy || provenance.is_superseded
+        if provenance.is_substitute || (provenance.leads_next && plan.accepts_loss) {
+            replica.mark_records_given_up();
+        }
+        if provenance.is_restored
+            || provenance.is_displaced
+            || provenance.is_older_copy
+            || provenance.is_superseded
         {
             replica.mark_records_restored();
         }
@@ -424,8 +438,8 @@ impl<H: Clone> LogManager<H> {
         if provenance.is_superseded {
             replica.mark_superseded(self.superseded_reason(&plan.topic, plan.at));
         }
-        if provenance.is_new {
-            replica.mark_new();
+        if provenance.is_displaced {
+            replica.mark_displaced();
         }
         if self.continues_assignment(&plan.topic, plan.at) {
             replica.mark_assignment_unbroken();

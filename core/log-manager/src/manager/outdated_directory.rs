@@ -1,12 +1,12 @@
 //! Detects a start on an *outdated* directory: a copy of the log directory that was made before the broker's
-//! last run. Trusting such a copy would lose data:
+//! last run. This applies only if the controllers cannot tell (`displaced.rs`), because the cluster is not
+//! finalized or the last run has not stored its incarnation. Trusting such a copy would lose data:
 //!
 //! 1. Broker 3 stops with 100 records. Its directory is copied to a larger disk, and it goes on there to 300.
 //! 2. All nodes crash. Broker 3 was the last leader, and returns on the old disk.
 //! 3. It is elected, and both intact followers truncate from 300 to 100.
 //!
-//! A copy has the directory id of its original, so the controllers cannot tell them apart. The broker can, by
-//! comparing broker epochs. The directory stores the epoch of the last run that used it (`history_file.rs`),
+//! A copy has the directory id of its original, so the broker compares broker epochs. The directory stores the epoch of the last run that used it (`history_file.rs`),
 //! and the metadata shows which registration the new one replaces. If the directory has epoch 10, but the new
 //! registration replaces epoch 20, then the run with epoch 20 happened elsewhere.
 //!

@@ -113,7 +113,10 @@ impl<H: Clone> LogManager<H> {
 
         let origin = logs.origin(at);
         seeded_bug!(self.config, UnverifiedLogSalvaged => let origin = Origin::KnownMetadata);
+        let leads_displaced = state.leader == Some(self.config.broker) && self.is_displaced(&state);
+        seeded_bug!(self.config, ReleaseNotRecorded => let leads_displaced = false);
         let context = Context {
+            leads_displaced,
             in_isr: state.isr.contains(&self.config.broker),
             needed_to_commit: hosted.is_needed_to_commit(&state),
             unclean_elections: hosted.settings.unclean_elections,
@@ -290,6 +293,7 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<(), LogError> {
         match step {
             Step::AwaitResources | Step::AwaitFollowers => {}
+            Step::RecordRelease => self.record_release(rt, hosted.at, state),
             Step::StartEmpty => self.start_empty(rt, logs, hosted),
             Step::LeaveIsr => self.resign(rt, hosted.at, state),
             Step::AwaitSuccessor { damage } => self.await_successor(rt, logs, hosted, &damage),
@@ -335,7 +339,7 @@ impl<H: Clone> LogManager<H> {
     fn resign(&self, rt: &impl Runtime, at: TopicPartition, state: &PartitionState) {
         seeded_bug!(self.config, DamagedReplicaStays => return);
         if state.replicas.len() > 1 {
-            rt.resign(at, IsrProposal::resignation(state.leader_epoch, state.partition_epoch));
+            rt.propose(at, IsrProposal::resignation(state.leader_epoch, state.partition_epoch));
         }
     }
 
@@ -369,12 +373,20 @@ impl<H: Clone> LogManager<H> {
     fn report_loss(&self, rt: &impl Runtime<Handle = H>, logs: &Logs<H>, hosted: &Hosted<H>) {
         let Some(Lineage { end, .. }) = hosted.lineage(rt) else { return };
         let committed = self.store.committed_end(&hosted.topic, hosted.at);
+        let (given_up, is_superseded) =
+            rt.update(&hosted.handle, |replica, _| (replica.accepted_directories(), replica.is_superseded()));
+        // A displaced log that was compared with all others, and has given up none, has every record.
+        let is_proven =
+            hosted.severity(rt) == Some(Severity::Superseded) && !logs.superseded.contains(hosted.at);
+
         let reason = if end < committed {
             shortened_reason(end, committed)
-        } else if logs.superseded.contains(hosted.at) {
+        } else if let Some(missing) = given_up {
+            format!("the log goes on from offset {end}, without any records in {}", missing.describe_loss())
+        } else if is_superseded && !is_proven {
             format!(
-                "the log of a former directory goes on from offset {end}, without any records that only the broker's \
-                 other directory or a missing replica has"
+                "the log goes on from offset {end}, without any records that only the broker's other directory or a \
+                 missing replica has"
             )
         } else if hosted.severity(rt) == Some(Severity::Restored) {
             format!(
@@ -383,6 +395,7 @@ impl<H: Clone> LogManager<H> {
         } else {
             return;
         };
+        rt.update(&hosted.handle, |replica, _| replica.mark_records_given_up());
         rt.emit(LogEvent::records_lost(&hosted.topic, hosted.at, reason));
     }
 
@@ -469,6 +482,7 @@ impl<H: Clone> LogManager<H> {
         // The new log may use the reserved disk space. Otherwise a full disk could block the repair for good:
         // the old files are deleted early only when the new log learns from the leader that the log start has
         // passed them.
+        self.unmark_new_log(rt, logs, at);
         self.reserve.create_partition(&dir, || self.open_logs(rt, logs, vec![(at, Source::New)]));
         logs.update_replicas(rt, [&at]);
         Ok(())

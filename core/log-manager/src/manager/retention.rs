@@ -5,8 +5,9 @@
 //! the exception: their records are deleted already, whatever the settings are.
 //!
 //! Log maintenance runs a check every `log.retention.check.interval.ms`, and more often on a full disk. A
-//! check deletes one *group* of each log's segments, which bounds how long it holds the replica's lock, and
-//! queues a task for the next. The settings must be current for each group.
+//! check queues a task for each log, so that a file that hangs holds up no other log. A task deletes one *group* of
+//! segments, which bounds how long it holds the replica's lock, and queues a task for the next. The settings must
+//! be current for each group.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use crate::sync_queue::{AwaitedSnapshot, SyncTask};
 use crate::tasks::{Deletion, Task};
 
 impl<H: Clone> LogManager<H> {
-    /// Runs the retention check that was due at `due`. Returns false if it stopped early because the metadata
+    /// Queues the retention check that was due at `due`. Returns false if it stopped early because the metadata
     /// is not current.
     ///
     /// A check is late if it had to wait for current metadata. It then skips the logs that were created after
@@ -33,16 +34,16 @@ impl<H: Clone> LogManager<H> {
         seeded_bug!(self.config, RetentionOnStaleMetadata => self.metadata_is_current(rt.now().mono));
         self.for_each_log_while_current(rt, |hosted| {
             if hosted.created_at.is_none_or(|created| created <= due) {
-                self.retain(rt, hosted);
+                self.queue_task(rt, Task::Delete(Deletion::Expired), hosted.at);
             }
         })
     }
 
-    /// Deletes the segments below each log's start offset, which needs no current metadata.
+    /// Queues the deletion of the segments below each log's start offset, which needs no current metadata.
     pub(super) fn delete_below_log_starts(&self, rt: &impl Runtime<Handle = H>) {
         seeded_bug!(self.config, DeletionNeedsLease => if lock(&self.lease).current(rt.now().mono).is_none() { return });
         for hosted in self.all_hosted() {
-            self.delete_below_log_start(rt, &hosted);
+            self.queue_task(rt, Task::Delete(Deletion::BelowLogStart), hosted.at);
         }
     }
 

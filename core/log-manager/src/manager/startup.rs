@@ -11,12 +11,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use minikafka_metadata::{PartitionState, Recovery};
+use minikafka_metadata::{DirectoryKind, PartitionState, Recovery};
 use minikafka_model::{BrokerId, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Checkpoint, CheckpointName, DamagedCopy, PartitionDir};
 
-use super::logs::{leads_next, others_will_follow};
-use super::new_directory::mark_new_logs;
 use super::{Departure, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
@@ -35,6 +33,8 @@ struct LoadPlan {
     /// Entries of the high watermark checkpoint, for the missing logs with which this broker would be
     /// elected.
     wiped_leaders: Vec<(CheckpointName, Option<Offset>)>,
+    /// The absent logs with which this broker would be elected, and which may be in another directory.
+    awaited: BTreeSet<TopicPartition>,
     /// The repairs that the restart has interrupted.
     copying: BTreeMap<TopicPartition, Copying>,
 }
@@ -76,21 +76,34 @@ impl<H: Clone> LogManager<H> {
             fingerprint(&image),
         )?;
 
-        // `outdated_since` detects an old copy of the directory by a gap in the broker epochs. A former
-        // directory and lost metadata leave such a gap too, but have stricter rules of their own, so they are
-        // excluded here.
+        self.confirm_incarnation(rt, &image);
+        self.report_displaced_logs(rt, &image);
+
+        // The controllers say which replicas are displaced. Where they cannot tell, the broker goes by its own
+        // evidence. `outdated_since` detects an older copy by a gap in the broker epochs. A former directory and lost
+        // metadata leave such a gap too, but have stricter rules of their own.
+        let is_tracked = self.is_tracked(&image);
+        let is_verified = image.directory(self.config.broker).is_some_and(|directory| directory.is_verified);
         let is_on_former_directory = self.is_on_former_directory(&image);
         let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
-        let outdated_since =
-            if is_on_former_directory || accepts_loss { None } else { self.outdated_since(&image) };
+        let outdated_since = if is_verified || is_on_former_directory || accepts_loss {
+            None
+        } else {
+            self.outdated_since(&image)
+        };
         if let Some(last_run) = outdated_since {
             rt.emit(LogEvent::OutdatedDirectory { last_broker_epoch: last_run.0 });
         }
         let is_older_copy = has_stale_marker || outdated_since.is_some();
+        let had_other_directory = wiped || (is_on_former_directory && !is_tracked);
 
+        // An outdated directory can lack logs too, but cannot be told apart from an interrupted start. So its absent
+        // logs are created empty, and wait a few seconds for their followers like its other logs.
+        let may_lack_logs = had_other_directory || has_stale_marker;
+        seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = had_other_directory);
         self.reclaim_shared_directories(rt, &image, &mut partitions);
-        let LoadPlan { sources, wiped_leaders, mut copying } =
-            self.plan_load(&image, &mut partitions, &damaged, wiped, has_stale_marker);
+        let LoadPlan { sources, wiped_leaders, awaited, mut copying } =
+            self.plan_load(&image, &mut partitions, &damaged, may_lack_logs);
         // A checkpoint entry without a directory means a lost log. With these entries, the next start also
         // treats the logs as missing instead of creating empty ones.
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
@@ -101,13 +114,13 @@ impl<H: Clone> LogManager<H> {
         // Mark the logs that must be compared with the other replicas before they are trusted. A log without
         // other replicas can only be new. There are four kinds of mark:
         //
-        // - superseded: the broker has run on another directory since it last used this one.
-        // - new: the log is absent, but may exist on a previous disk.
+        // - superseded: the broker has run on another directory since, and the metadata does not say more.
+        // - new: the log is absent, but may exist in another directory.
         // - unverified: the controllers have lost the metadata that the log was written under.
         // - older copy: the files may have been restored from a backup.
         let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
         let replicated = || sources.iter().map(|(at, _)| *at).filter(|at| is_replicated(*at)).collect();
-        self.mark_superseded_logs(rt, &image, &replicated(), &mut superseded);
+        self.mark_superseded_logs(rt, &image, &replicated(), &awaited, &mut superseded);
         // The "new" marks are obsolete if the operator has copied the previous directory over this one. A
         // changed directory id alone does not prove that: `meta.properties` may have been deleted, or be the
         // only file that was copied. So the broker epoch in the history file must be from an earlier run too.
@@ -116,7 +129,15 @@ impl<H: Clone> LogManager<H> {
         if has_earlier_files {
             new_logs.drop_if_foreign();
         }
-        mark_new_logs(&mut new_logs, &sources, wiped || is_on_former_directory);
+        let assigned = BTreeSet::from_iter(sources.iter().map(|(at, _)| *at));
+        new_logs.extend(&awaited);
+        if !is_tracked && new_logs.is_damaged() {
+            new_logs.extend(&assigned);
+        } else if !is_tracked && had_other_directory {
+            let absent = sources.iter().filter(|(_, source)| !matches!(source, Source::Existing(_)));
+            new_logs.extend(&absent.map(|(at, _)| *at).collect());
+        }
+        new_logs.retain(|at| assigned.contains(at));
         if restored.is_damaged() {
             restored.extend(&replicated());
         }
@@ -125,7 +146,8 @@ impl<H: Clone> LogManager<H> {
 
         // Resume the repairs that the restart has interrupted.
         for (at, copying) in &mut copying {
-            let is_trusted = clean && !accepts_loss && !superseded.contains(*at);
+            let is_displaced = image.partition(*at).is_some_and(|state| self.is_displaced(state));
+            let is_trusted = clean && !accepts_loss && !is_displaced && !superseded.contains(*at);
             seeded_bug!(self.config, FinishedRepairResumed => let is_trusted = false);
             copying.stopped_in_sync = is_trusted
                 && image.partition(*at).is_some_and(|state| is_eligible(self.config.broker, state));
@@ -164,6 +186,17 @@ impl<H: Clone> LogManager<H> {
         Ok(logs)
     }
 
+    /// Warns if the broker has changed to a directory that has logs, but not the newest ones.
+    fn report_displaced_logs(&self, rt: &impl Runtime, image: &RegisteredImage) {
+        let logs = image.partitions().filter(|(_, state)| self.is_displaced(state)).count();
+        match image.directory(self.config.broker).map(|directory| directory.kind) {
+            _ if logs == 0 => {}
+            Some(DirectoryKind::Former) => rt.emit(LogEvent::LogsDisplaced { logs, is_copy: false }),
+            Some(DirectoryKind::OlderCopy) => rt.emit(LogEvent::LogsDisplaced { logs, is_copy: true }),
+            Some(DirectoryKind::Empty) | None => {}
+        }
+    }
+
     /// Drops the checkpoint entries of logs that have no directory and are no longer assigned. If a topic of
     /// the same name were assigned later, such an entry would make its log count as lost. The entries of
     /// `strays` are dropped when their directories are renamed.
@@ -189,28 +222,25 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Decides where the log of each assigned replica comes from. It takes the directories that it uses out
-    /// of `directories`, so those that remain are strays.
+    /// of `directories`, so those that remain are strays. `may_lack_logs` says that any absent log may be in
+    /// another directory, although no checkpoint entry shows it.
     fn plan_load(
         &self,
         image: &RegisteredImage,
         directories: &mut BTreeMap<CheckpointName, PartitionDir>,
         damaged: &[DamagedCopy],
-        wiped: bool,
-        has_stale_marker: bool,
+        may_lack_logs: bool,
     ) -> LoadPlan {
-        // A wiped disk or a backup can lack a log without any checkpoint entry to show it, so an absent log
-        // may be a lost one. An outdated directory (`outdated_directory.rs`) can lack logs too, but cannot be
-        // told apart from an interrupted start. So it is not included here: its absent logs are created
-        // empty, and wait a few seconds for their followers like its other logs.
-        let may_lack_logs = wiped || has_stale_marker;
-        seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
-
         let mut plan = LoadPlan::default();
         let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker));
         for (at, state) in assigned {
             let Some(topic) = image.topic_name(at.topic) else { continue };
             let name = (topic.to_string(), at.partition);
 
+            // An empty log that is elected would make the other replicas truncate everything. A sole replica
+            // would reuse the offsets of the records in its other directory.
+            let is_awaited =
+                (may_lack_logs || self.is_displaced(state)) && state.leads_next(self.config.broker);
             let source = match directories.get(&name).cloned() {
                 Some(dir) if self.store.may_hold(&dir, at.topic) => {
                     directories.remove(&name);
@@ -219,16 +249,15 @@ impl<H: Clone> LogManager<H> {
                 None if self.store.had_log(&name) => Source::Missing,
                 // The directory is not this topic's, and the operator has agreed to start without a log.
                 Some(dir) if self.store.accepts_loss(&dir) => Source::New,
-                // An empty log that is elected would make the other replicas truncate everything. A sole
-                // replica would reuse the offsets of the records in its previous directory.
-                _ if (may_lack_logs && others_will_follow(self.config.broker, state))
-                    || (wiped && leads_next(self.config.broker, state)) =>
-                {
+                _ if is_awaited => {
                     plan.wiped_leaders.push((name, Some(Offset::ZERO)));
                     Source::Missing
                 }
                 _ => Source::New,
             };
+            if is_awaited && !matches!(source, Source::Existing(_)) {
+                plan.awaited.insert(at);
+            }
             plan.sources.push((at, source));
 
             // A `*-damaged` directory means that the restart has interrupted a repair.

@@ -46,6 +46,8 @@ pub(crate) enum State<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Context {
     pub(crate) in_isr: bool,
+    /// Whether the replica leads, while the metadata says that its newest log is in another directory.
+    pub(crate) leads_displaced: bool,
     /// Whether `min.insync.replicas` keeps the other replicas from committing without this one.
     pub(crate) needed_to_commit: bool,
     pub(crate) unclean_elections: bool,
@@ -71,6 +73,8 @@ pub(crate) enum Step {
     LeaveIsr,
     /// Waits for the followers to report whether they have more records.
     AwaitFollowers,
+    /// Asks the controller to record that the partition goes on without the log in another directory.
+    RecordRelease,
     /// Creates an empty log in place of the missing one, and leads with it.
     StartEmpty,
     /// Reports the repair as blocked, unless the log start has passed the damage.
@@ -166,12 +170,24 @@ pub(crate) enum Grounds {
     OperatorAcceptedLoss,
 }
 
-/// Decides the next step. A replica gives up its log only when it is [`Unelectable`]. Otherwise:
+/// Decides the next step. A displaced leader goes on only after the controllers have recorded that. Otherwise:
+///
+/// 1. Broker 1 has the only replica. It starts on an empty directory, is released, and writes offsets 0 to 199.
+/// 2. It returns to its old directory, which the metadata still names as the one with the newest log.
+/// 3. That log ends at offset 100, so offsets 100 to 199 are used again, and nobody learns of it.
+pub(crate) fn decide(state: State<'_>, context: Context) -> Step {
+    match next_step(state, context) {
+        Step::AcceptLogEnd(_) | Step::StartEmpty if context.leads_displaced => Step::RecordRelease,
+        step => step,
+    }
+}
+
+/// A replica gives up its log only when it is [`Unelectable`]. Otherwise:
 ///
 /// 1. Broker 1, in the ISR {1, 2}, finds one bad batch and starts again with an empty log.
 /// 2. Leader 2 dies, and broker 1 is elected.
 /// 3. Broker 2 returns, and truncates everything to match its leader.
-pub(crate) fn decide(state: State<'_>, context: Context) -> Step {
+fn next_step(state: State<'_>, context: Context) -> Step {
     match state {
         State::Unopened { has_successor: true } if context.in_isr => Step::LeaveIsr,
         State::Unopened { .. } => Step::AwaitResources,

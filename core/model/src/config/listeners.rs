@@ -193,7 +193,7 @@ impl Resolved {
 
     /// Parses `listener.security.protocol.map`, with the names in upper case. If the key is not set,
     /// controller listeners use PLAINTEXT.
-    pub(super) fn protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, String> {
+    pub fn protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, String> {
         const MAP: &str = "listener.security.protocol.map";
         let mut protocols = BTreeMap::new();
         for entry in self.list(MAP) {

@@ -55,6 +55,7 @@ pub(crate) fn registration(broker: i32) -> Command {
         forced_over: Vec::new(),
         last_ran: None,
         max_level: minikafka_metadata::MAX_LEVEL,
+        stored_incarnations: None,
     })
 }
 

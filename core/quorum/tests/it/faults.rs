@@ -158,6 +158,7 @@ fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
         probed_after: None,
         ignores_case: false,
         max_level: minikafka_metadata::MAX_LEVEL,
+        final_log_ends: Vec::new(),
     });
     cluster.request(heartbeat.clone());
     cluster.disks[0].set_exhausted(Some(SimFault::NoSpace));

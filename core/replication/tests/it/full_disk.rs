@@ -60,6 +60,7 @@ impl Follower {
             leader_epoch: EPOCH,
             partition_epoch: PartitionEpoch(1),
             recovery: Recovery::Recovered,
+            displacement: minikafka_metadata::Displacement::default(),
         };
         let metadata = ReplicaMetadata {
             partition,

@@ -72,8 +72,8 @@ pub struct Reserve {
     priority_of: fn(&Path) -> Priority,
     /// The partition directory that is being created, and may use the reserve for that.
     essential_dir: Mutex<Option<PathBuf>>,
-    /// The partition directory that is being compacted, and may use the reserve for that.
-    compacting_dir: Mutex<Option<PathBuf>>,
+    /// The partition directories that are being compacted, and may use the reserve for that.
+    compacting_dirs: Mutex<Vec<PathBuf>>,
     /// The smallest size of the reserve. The other amounts are fractions of it.
     min_bytes: u64,
     state: Mutex<State>,
@@ -129,7 +129,7 @@ impl Reserve {
             path,
             priority_of,
             essential_dir: Mutex::default(),
-            compacting_dir: Mutex::default(),
+            compacting_dirs: Mutex::default(),
             min_bytes: min,
             state: Mutex::new(State { target: min, incomplete: true, ..State::default() }),
             restricted: AtomicBool::new(false),
@@ -154,20 +154,19 @@ impl Reserve {
     }
 
     /// Lets the compacted copies and the transaction indexes in `dir` use the reserve while `compact` runs.
-    /// Part of the reserve is kept for checkpoints. Calls must not overlap.
+    /// Part of the reserve is kept for checkpoints.
     pub fn lend<T>(&self, dir: &Path, compact: impl FnOnce() -> T) -> T {
-        let set = |dir| *self.compacting_dir.lock().unwrap_or_else(PoisonError::into_inner) = dir;
-        set(Some(dir.to_owned()));
+        let dirs = || self.compacting_dirs.lock().unwrap_or_else(PoisonError::into_inner);
+        dirs().push(dir.to_owned());
         let compacted = compact();
-        set(None);
+        dirs().retain(|other| other != dir);
         compacted
     }
 
     /// Whether the file may use the reserve because of a running [`Reserve::lend`].
     fn is_lent_to(&self, file: &Path) -> bool {
-        let compacting_dir = self.compacting_dir.lock().unwrap_or_else(PoisonError::into_inner);
-        compacting_dir.as_deref().is_some_and(|dir| file.parent() == Some(dir))
-            && disk::is_needed_for_compaction(file)
+        let dirs = self.compacting_dirs.lock().unwrap_or_else(PoisonError::into_inner);
+        dirs.iter().any(|dir| file.parent() == Some(dir)) && disk::is_needed_for_compaction(file)
     }
 
     fn priority(&self, path: &Path) -> Priority {

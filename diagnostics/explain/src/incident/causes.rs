@@ -128,11 +128,18 @@ fn describe_cut_links(survey: &Survey, links: &BTreeMap<Node, BTreeSet<BrokerId>
                 (!addresses.is_empty()).then(|| text!(" at {all}", "（{all}）", all = listed(&addresses))),
         )
     };
+    let listeners =
+        by_callees.keys().copied().flatten().filter_map(|id| survey.brokers.get(id)?.listener.as_ref());
+    let listeners = Vec::from_iter(BTreeSet::from_iter(listeners));
     let cause = text!(
         "{clauses}{listener}, although they are running",
         "{clauses}{listener}，尽管它们都在运行",
         clauses = Text::clauses(by_callees.iter().map(|(callees, callers)| describe((callees, callers)))),
-        listener = survey.listener.as_ref().map(|name| text!(" (listener {name})", "（监听器 {name}）")),
+        listener = (!listeners.is_empty()).then(|| text!(
+            " (listener {names})",
+            "（监听器 {names}）",
+            names = listed(&listeners)
+        )),
     );
     if let Some(fault) = &survey.failed_handshake {
         let fix = text!(

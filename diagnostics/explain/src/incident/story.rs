@@ -51,12 +51,12 @@ impl Story {
             command: self.command,
             stops_writes,
             partitions,
-            zh: Some(IncidentTranslation {
+            zh: IncidentTranslation {
                 cause: cause.chinese().to_owned(),
                 effects: each(&self.effects, Text::chinese),
                 settings: each(&self.settings, Text::chinese),
                 fix: fix.chinese().to_owned(),
-            }),
+            },
         }
     }
 }

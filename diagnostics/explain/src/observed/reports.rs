@@ -136,6 +136,7 @@ impl Assessment<'_> {
             id,
             fenced: false,
             is_applying_metadata: false,
+            applied_offset: None,
             controller_silence_ms: None,
             metadata_offset: None,
             partition: metadata,

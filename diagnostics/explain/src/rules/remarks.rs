@@ -8,21 +8,12 @@ use minikafka_report::Elapsed;
 use crate::evidence::Evidence;
 use crate::finding::Remark;
 use crate::subject::Subject;
-use crate::text::some_names;
 
 /// A record younger than this has "just arrived". The history has only one sample for each second.
 const JUST_NOW_MS: u64 = 2000;
 
 pub(super) fn all(evidence: &Evidence) -> Vec<Remark> {
-    [losses(evidence), last_record(evidence), partitions(evidence)].into_iter().flatten().collect()
-}
-
-/// Names the topics that may have lost committed records. A broker of 0.7.0 reports no more than
-/// that, and so gives no finding.
-fn losses(evidence: &Evidence) -> Option<Remark> {
-    let topics = Vec::from_iter(&evidence.topics_with_losses);
-    let text = format!("{} lost committed records in the last day, or may have.", some_names(&topics));
-    (!topics.is_empty()).then(|| Remark::new(Remark::LOSSES, text))
+    [last_record(evidence), partitions(evidence)].into_iter().flatten().collect()
 }
 
 /// Confirms that the topic exists, and names its last partition.

@@ -187,8 +187,11 @@ impl Wording for Problem {
             Condition::AwaitsBrokers { partitions, empty, absent } => {
                 awaits_brokers(partitions, empty, absent)
             }
-            Condition::AwaitsDirectories { partitions, brokers, is_every_replica } => {
+            Condition::AwaitsDirectories { partitions, brokers, is_every_replica, are_new: true } => {
                 awaits_directories(&listed(partitions), brokers, *is_every_replica)
+            }
+            Condition::AwaitsDirectories { partitions, brokers, are_new: false, .. } => {
+                awaits_newer_directories(partitions, brokers)
             }
             Condition::Leaderless { partitions } => {
                 text!("There is no leader for {all}.", "{all} 没有 leader。", all = listed(partitions))
@@ -352,7 +355,7 @@ impl Wording for AddressFault {
             AddressFaultKind::Unresolved => "主机名无法解析",
             AddressFaultKind::Outdated => "主机名无法解析，它之前的地址也连不上",
             AddressFaultKind::WrongPeer if self.is_second_cluster => "在那里响应的是另一个集群的节点",
-            AddressFaultKind::WrongPeer if self.is_older_release => "对方的版本早于 0.7.0",
+            AddressFaultKind::WrongPeer if self.is_older_release => "对方的版本早于 0.8.0",
             AddressFaultKind::WrongPeer => "在那里响应的是另一个节点",
             AddressFaultKind::Unreachable if self.has_failed_handshake => "握手失败",
             AddressFaultKind::Unreachable => "连接失败",
@@ -392,13 +395,25 @@ fn awaits_brokers(partitions: &[String], empty: &[i32], absent: &[i32]) -> Text 
     let has = |ids: &[i32]| if ids.len() == 1 { "has" } else { "have" };
     let (has_started, has_not) = (has(empty), has(absent));
     text!(
-        "{empty} {has_started} started without the records of {partitions}. These partitions wait for {absent}, which \
+        "{empty} {has_started} started without the newest records of {partitions}. These partitions wait for {absent}, which \
          {has_not} not reported and may have the only copies. Start {absent}, or accept the loss with `minikafka \
          leader elect TOPIC -p PARTITION --type unclean`.",
-        "{empty} 启动时没有 {partitions} 的记录。这些分区在等待 {absent}：它还没有报告，而且可能持有唯一的副本。请启动 {absent}，或用 `minikafka leader elect TOPIC -p PARTITION --type unclean` 接受丢失。",
+        "{empty} 启动时没有 {partitions} 的最新记录。这些分区在等待 {absent}：它还没有报告，而且可能持有唯一的副本。请启动 {absent}，或用 `minikafka leader elect TOPIC -p PARTITION --type unclean` 接受丢失。",
         empty = brokers(empty).capitalized(),
         absent = brokers(absent),
         partitions = listed(partitions),
+    )
+}
+
+fn awaits_newer_directories(partitions: &[String], ids: &[i32]) -> Text {
+    text!(
+        "The newest logs of {partitions} on {who} are in another data directory than the one in use, which is an old \
+         disk or an older copy. So these partitions wait. Restart {who} on the directory that last served them: check \
+         log.dirs and its mount. To go on without that one, and lose what only it has, run `minikafka leader elect TOPIC \
+         -p PARTITION --type unclean`.",
+        "{partitions} 在 {who} 上的最新日志位于另一个数据目录，而正在使用的是旧磁盘或较早的副本，所以这些分区在等待。请用最后为它们提供服务的目录重启 {who}：检查 log.dirs 及其挂载。如果要放弃那个目录独有的记录并继续，运行 `minikafka leader elect TOPIC -p PARTITION --type unclean`。",
+        partitions = listed(partitions),
+        who = brokers(ids),
     )
 }
 

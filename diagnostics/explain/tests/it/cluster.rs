@@ -93,6 +93,7 @@ impl Cluster {
             id: BrokerId(id),
             fenced: false,
             is_applying_metadata: false,
+            applied_offset: None,
             controller_silence_ms: Some(20),
             metadata_offset: Some(MetadataOffset(50)),
             partition: None,

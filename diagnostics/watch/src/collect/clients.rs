@@ -12,7 +12,7 @@ pub fn clients(client: &dyn NodeClient) -> BoxFuture<'_, Value> {
     Box::pin(async move {
         // Do not wait for brokers that are slow to respond, because the list is useful without them.
         let nodes = &Nodes::brief_roll_call(client).await;
-        let responses = nodes.query_brokers::<BrokerClients>(&BrokerQuery::Clients(true)).await;
+        let responses = nodes.query_brokers::<BrokerClients>(&BrokerQuery::Clients(Some(true))).await;
         let mut list = merge_clients(nodes.brokers(), responses.into_iter().flatten().collect());
 
         // Diagnose each stalled write. If a node that the diagnosis may depend on has not responded in time,

@@ -68,7 +68,7 @@ pub(super) async fn gather(
 fn addresses(image: &Image) -> Vec<AdvertisedAddress> {
     let unfenced = image.brokers().values().filter(|broker| !broker.fenced);
     let addresses = unfenced.flat_map(|broker| {
-        broker.listeners.iter().map(|listener| AdvertisedAddress {
+        broker.advertised().map(|listener| AdvertisedAddress {
             broker: broker.id,
             listener: Some(listener.name.clone()),
             host: listener.host.clone(),
@@ -216,7 +216,6 @@ fn add_led_logs(evidence: &mut Evidence, broker: BrokerId, response: LedLogs) {
     evidence.past_failures.extend(response.past_failures);
     evidence.clients.extend(response.clients);
     evidence.disks.extend(response.disk);
-    evidence.topics_with_losses.extend(response.topics_with_losses);
     evidence.histories.extend(response.histories);
     for reported in response.topics {
         let Some(topic) = evidence.topics.get_mut(&reported.name) else { continue };

@@ -21,9 +21,11 @@ use minikafka_explain::{
 use minikafka_metadata::Image;
 use minikafka_model::PartitionIndex;
 use minikafka_model::config::Resolved;
+use minikafka_report::MetadataProgress;
 use minikafka_report::{
     BrokerQuery, CoordinatorDiagnostics, NodeClient, PartitionDiagnostics, PartitionQuery,
 };
+use serde::Serialize;
 use serde_json::Value;
 
 use super::evidence::{gather, stability};
@@ -54,7 +56,7 @@ pub fn explain<'a>(client: &'a dyn NodeClient, image: &'a Image, query: &'a Quer
             Query::Group(group) => serde_json::to_value(group_response(nodes, image, group).await),
             Query::Cluster => {
                 let evidence = gather(nodes, image, Subject::Cluster, None).await;
-                serde_json::to_value(cluster_response(nodes, image, Some(evidence)).await)
+                serde_json::to_value(cluster_response(nodes, image, Some(evidence)).await.response)
             }
             Query::Health => serde_json::to_value(cluster_response(nodes, image, None).await),
         };
@@ -240,8 +242,16 @@ async fn group_response(nodes: &Nodes<'_>, image: &Image, group: &str) -> Respon
     }
 }
 
+/// The response to a health check.
+#[derive(Serialize)]
+struct Health {
+    #[serde(flatten)]
+    response: Response,
+    metadata: MetadataProgress,
+}
+
 /// Builds the response about the cluster. Without `evidence`, it is only a health check and has no findings.
-async fn cluster_response(nodes: &Nodes<'_>, image: &Image, mut evidence: Option<Evidence>) -> Response {
+async fn cluster_response(nodes: &Nodes<'_>, image: &Image, mut evidence: Option<Evidence>) -> Health {
     let query = PartitionQuery::health();
     let reports = nodes.reports(&query).await;
     let mut verdict = diagnose_health(&reports.known, partition_health(image));
@@ -277,7 +287,8 @@ async fn cluster_response(nodes: &Nodes<'_>, image: &Image, mut evidence: Option
     } else {
         problems(&query, &reports.known)
     };
-    Response { verdict, other_outcomes: Vec::new(), problems, read_committed: None, findings }
+    let response = Response { verdict, other_outcomes: Vec::new(), problems, read_committed: None, findings };
+    Health { response, metadata: MetadataProgress::of(&reports.known) }
 }
 
 /// The leader and ISR size of every partition, as the metadata has them.

@@ -53,11 +53,11 @@ pub(super) async fn add_survey(nodes: &Nodes<'_>, image: &Image, reports: &Repor
 
 /// Describes the nodes from their reports and from the brokers' registrations.
 fn survey(nodes: &Nodes<'_>, image: &Image, reports: &Reports) -> Survey {
-    let listener = nodes.client.broker_listener();
+    let assumed = nodes.client.broker_listener().unwrap_or_default();
     let brokers_with_replicas =
         BTreeSet::from_iter(image.partitions().flat_map(|(_, state)| &state.replicas));
     let describe = |broker: &BrokerRegistration| {
-        let listener = listener.as_ref().and_then(|name| broker.listener(name));
+        let listener = broker.inter_broker_listener(&assumed);
         let address = listener.map(|listener| {
             let is_ipv6 = listener.host.contains(':');
             if is_ipv6 {
@@ -66,14 +66,17 @@ fn survey(nodes: &Nodes<'_>, image: &Image, reports: &Reports) -> Survey {
                 format!("{}:{}", listener.host, listener.port)
             }
         });
-        RegisteredBroker { address, has_replicas: brokers_with_replicas.contains(&broker.id) }
+        RegisteredBroker {
+            listener: listener.map(|it| it.name.clone()),
+            address,
+            has_replicas: brokers_with_replicas.contains(&broker.id),
+        }
     };
 
     let mut survey = Survey::of(&reports.known);
     survey.collector = nodes.client.own_node();
     survey.may_be_cut_off = survey.lacks_majority() && nodes.are_all_absences_unanswered();
     survey.brokers = image.brokers().iter().map(|(id, broker)| (*id, describe(broker))).collect();
-    survey.listener = listener;
     survey
 }
 

@@ -96,20 +96,21 @@ fn partition_risks(node: i32, nodes: &Nodes<'_>, partitions: &[Partition]) -> Ve
     for partition in partitions.iter().filter(|it| it.leader.is_some() && it.replicas.contains(&node)) {
         let name = || format!("{}-{}", partition.topic, partition.partition);
 
-        // Some replicas have restarted on new, empty data directories, and the partition waits in case their
+        // Some replicas have restarted on other data directories, and the partition waits in case their
         // previous directories return with records that no other replica has. Such a broker may stop, because
         // it must do so to get its old disk back. A broker that the leader lists as absent may stop too, as
         // it contributes nothing. Any other broker may hold the last copy of the records.
-        if let Some(AwaitedDirectories { brokers: on_new_directory, absent, .. }) =
+        if let Some(AwaitedDirectories { brokers: displaced, on_old_directories, absent, .. }) =
             nodes.awaited_directories(partition)
         {
-            if !on_new_directory.contains(&node) && !absent.contains(&node) {
+            if !displaced.contains(&node) && !absent.contains(&node) {
                 let is_permanent = false;
                 let (names, because) = groups.entry((is_permanent, RiskKind::Leader)).or_default();
                 names.push(name());
-                because.extend(
-                    on_new_directory.iter().map(|id| format!("broker {id} is on a new data directory")),
-                );
+                because.extend(displaced.iter().map(|id| {
+                    let kind = if on_old_directories.contains(id) { "an old" } else { "a new" };
+                    format!("broker {id} is on {kind} data directory")
+                }));
             }
             continue;
         }

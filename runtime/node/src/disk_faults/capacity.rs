@@ -1,15 +1,15 @@
 //! The capacity of a data directory, and the space that its files take.
 
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::{FileId, STATE_DIRECTORY, walk};
-use crate::{LOCK_FILE, VolumeSpace};
+use rustix::fs::OFlags;
 
-/// The unit of `st_blocks`, whatever the block size of the file system.
-const STAT_BLOCK_BYTES: u64 = 512;
+use super::{FileId, STATE_DIRECTORY, walk};
+use crate::{LOCK_FILE, OsDisk, VolumeSpace};
+
 const FILE: &str = "capacity";
 /// The size of the capacity file. It is fixed, so that one write replaces the content.
 const WIDTH: usize = 20;
@@ -29,9 +29,9 @@ pub(super) enum Limit {
 pub(super) struct Capacity(File);
 
 impl Capacity {
-    pub(super) fn open(directory: &Path) -> io::Result<Capacity> {
+    pub(super) fn open(disk: &OsDisk, directory: &Path) -> io::Result<Capacity> {
         let path = directory.join(STATE_DIRECTORY).join(FILE);
-        File::options().read(true).write(true).create(true).truncate(false).open(path).map(Capacity)
+        disk.open_with(&path, OFlags::RDWR | OFlags::CREATE).map(Capacity)
     }
 
     /// Reads the limit. Returns `None` if there is none.
@@ -74,24 +74,19 @@ pub(crate) fn limited_space(directory: &Path) -> Option<VolumeSpace> {
 }
 
 pub(super) fn used(directory: &Path) -> io::Result<u64> {
-    used_by(directory, |_| true)
+    used_by(&OsDisk::BY_PATH, directory, |_| true)
 }
 
 /// The bytes that the selected files take. The lock file and the output of the process (`*.log` at the top of
 /// the directory) do not count.
-pub(super) fn used_by(directory: &Path, selected: impl Fn(FileId) -> bool) -> io::Result<u64> {
+pub(super) fn used_by(disk: &OsDisk, directory: &Path, selected: impl Fn(FileId) -> bool) -> io::Result<u64> {
     let mut used = 0;
-    walk(directory, &mut |path, metadata| {
+    walk(disk, directory, &mut |path, stat| {
         let is_exempt = path.parent() == Some(directory)
             && (path.ends_with(LOCK_FILE) || path.extension().is_some_and(|it| it == "log"));
-        if !is_exempt && selected(FileId::of(metadata)) {
-            used += allocated(metadata);
+        if !is_exempt && selected(stat.id) {
+            used += stat.allocated;
         }
     })?;
     Ok(used)
-}
-
-/// The bytes that a file takes on disk, which may differ from its length.
-pub(super) fn allocated(metadata: &Metadata) -> u64 {
-    metadata.blocks() * STAT_BLOCK_BYTES
 }

@@ -14,14 +14,16 @@
 //! The `sync_*` methods of this module only mark changes as durable. They do not sync the real disk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use minikafka_storage::Disk;
+use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
-use super::{FileId, STATE_DIRECTORY, if_found, walk};
-use crate::VolumeSpace;
+use super::{FileId, FileStat, STATE_DIRECTORY, if_found, walk};
+use crate::{OsDisk, VolumeSpace};
 
 const FILE: &str = "journal";
 /// The journal is rewritten after this many records.
@@ -61,6 +63,7 @@ enum Record {
 
 #[derive(Debug)]
 pub(super) struct Journal {
+    disk: OsDisk,
     directory: PathBuf,
     file: File,
     /// The number of records since the last rewrite.
@@ -74,12 +77,15 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Opens the journal and replays it. Changes that an earlier process did not sync are still unsynced.
-    pub(super) fn open(directory: &Path) -> io::Result<Journal> {
+    pub(super) fn open(disk: &OsDisk, directory: &Path) -> io::Result<Journal> {
         let path = directory.join(STATE_DIRECTORY).join(FILE);
-        let bytes = if_found(fs::read(&path))?.unwrap_or_default();
+        let mut file = disk.open_with(&path, OFlags::RDWR | OFlags::CREATE | OFlags::APPEND)?;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
         let mut journal = Journal {
+            disk: disk.clone(),
             directory: directory.to_owned(),
-            file: File::options().create(true).append(true).open(path)?,
+            file,
             appended: 0,
             next_id: 0,
             tails: BTreeMap::new(),
@@ -123,10 +129,10 @@ impl Journal {
     /// Compacts the journal file to the unsynced name changes, and the tails of the files that still exist.
     fn rewrite(&mut self) -> io::Result<()> {
         self.appended = 0;
-        let kept = self.names.iter().filter_map(|change| FileId::at(&self.kept_file(change.id)));
+        let kept = self.names.iter().filter_map(|change| FileId::at(&self.disk, &self.kept_file(change.id)));
         let mut existing: BTreeSet<FileId> = kept.collect();
-        walk(&self.directory, &mut |_, metadata| {
-            existing.insert(FileId::of(metadata));
+        walk(&self.disk, &self.directory, &mut |_, stat| {
+            existing.insert(stat.id);
         })?;
         self.tails.retain(|file, _| existing.contains(file));
         let tails = self.tails.iter().map(|(file, start)| Record::Tail(*file, Some(*start)));
@@ -134,10 +140,12 @@ impl Journal {
         let lines = records.map(|record| encode_line(&record)).collect::<io::Result<Vec<_>>>()?;
         let path = self.directory.join(STATE_DIRECTORY).join(FILE);
         let temporary = path.with_extension("tmp");
-        if_found(fs::remove_file(&temporary))?;
-        let mut file = File::options().create_new(true).append(true).open(&temporary)?;
+        if_found(self.disk.remove_file(&temporary))?;
+        let mut file = self
+            .disk
+            .open_with(&temporary, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::APPEND)?;
         file.write_all(&lines.concat())?;
-        fs::rename(temporary, path)?;
+        self.disk.rename(&temporary, &path)?;
         self.file = file;
         Ok(())
     }
@@ -149,7 +157,7 @@ impl Journal {
         }
         self.tails.clear();
         for change in std::mem::take(&mut self.names) {
-            let _ = fs::remove_file(self.kept_file(change.id));
+            let _ = self.disk.remove_file(&self.kept_file(change.id));
         }
     }
 
@@ -180,7 +188,7 @@ impl Journal {
         // changes as durable first.
         self.sync_below(from);
         self.sync_below(to);
-        match (FileId::at(from), from.strip_prefix(&self.directory)) {
+        match (FileId::at(&self.disk, from), from.strip_prefix(&self.directory)) {
             (Some(file), Ok(relative)) if from.parent() == to.parent() => {
                 self.record_name_change(to, NameChangeKind::Renamed { from: relative.to_owned(), file });
             }
@@ -200,11 +208,11 @@ impl Journal {
         }
         let id = self.next_id;
         let kept = self.kept_file(id);
-        let _ = fs::remove_file(&kept);
-        if let Ok(old) = fs::metadata(path) {
-            let has_space = |space: VolumeSpace| old.len() < space.usable / FREE_SPACE_DIVISOR;
-            let may_keep = old.is_file() && VolumeSpace::of_file_system(parent).is_ok_and(has_space);
-            if !may_keep || fs::hard_link(path, kept).is_err() {
+        let _ = self.disk.remove_file(&kept);
+        if let Ok(old) = FileStat::at(&self.disk, path) {
+            let has_space = |space: VolumeSpace| old.len < space.usable / FREE_SPACE_DIVISOR;
+            let may_keep = old.is_regular && VolumeSpace::of_file_system(parent).is_ok_and(has_space);
+            if !may_keep || self.disk.hard_link(path, &kept).is_err() {
                 // The old entry cannot be kept, so this change cannot be undone. Changes are undone in
                 // reverse order, so the earlier ones in the same directory, and below `path`, become durable
                 // too.
@@ -243,7 +251,7 @@ impl Journal {
         let ids: Vec<u64> = self.names.iter().filter(|change| selected(change)).map(|it| it.id).collect();
         if !ids.is_empty() {
             self.append(Record::NamesSynced(ids.clone()));
-            ids.into_iter().for_each(|id| drop(fs::remove_file(self.kept_file(id))));
+            ids.into_iter().for_each(|id| drop(self.disk.remove_file(&self.kept_file(id))));
         }
     }
 }

@@ -8,11 +8,11 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
+use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use std::{fs, mem};
 
 use bytes::Bytes;
 use minikafka_model::WallMs;
@@ -20,9 +20,10 @@ use minikafka_storage::{DirEntry, Disk, File, OpenMode};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
-use super::capacity::{Capacity, Limit, allocated, used_by};
+use super::capacity::{Capacity, Limit, used_by};
 use super::journal::Journal;
-use super::{BLOCK, FileId, STATE_DIRECTORY};
+use super::{BLOCK, FileId, FileStat, STATE_DIRECTORY};
+use crate::OsDisk;
 
 /// How soon a full disk notices files that another process has deleted.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,12 +33,17 @@ const RECOUNT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Volumes(Mutex<BTreeMap<PathBuf, Weak<Volume>>>);
 
 impl Volumes {
-    /// Puts the fault layer around the disk of a data directory.
-    pub(crate) fn wrap(&self, inner: Arc<dyn Disk>, directory: &Path) -> io::Result<Arc<dyn Disk>> {
+    /// Puts the fault layer around the disk of a data directory. The layer keeps its own files through `real`.
+    pub(crate) fn wrap(
+        &self,
+        inner: Arc<dyn Disk>,
+        real: &OsDisk,
+        directory: &Path,
+    ) -> io::Result<Arc<dyn Disk>> {
         let mut volumes = self.0.lock();
         let volume = match volumes.get(directory).and_then(Weak::upgrade) {
             Some(volume) => volume,
-            None => Arc::new(Volume::open(directory)?),
+            None => Arc::new(Volume::open(real, directory)?),
         };
         volumes.insert(directory.to_owned(), Arc::downgrade(&volume));
         Ok(Arc::new(FaultyDisk { inner, volume }))
@@ -47,6 +53,7 @@ impl Volumes {
 /// One data directory, which acts as a disk of its own.
 #[derive(Debug)]
 struct Volume {
+    disk: OsDisk,
     directory: PathBuf,
     capacity: Capacity,
     state: Mutex<State>,
@@ -86,17 +93,17 @@ struct Length {
 }
 
 impl Volume {
-    fn open(directory: &Path) -> io::Result<Volume> {
-        fs::create_dir_all(directory.join(STATE_DIRECTORY))?;
+    fn open(disk: &OsDisk, directory: &Path) -> io::Result<Volume> {
+        disk.create_dir(&directory.join(STATE_DIRECTORY))?;
         let state = State {
-            journal: Journal::open(directory)?,
+            journal: Journal::open(disk, directory)?,
             open: BTreeMap::new(),
             used: 0,
             counted_at: None,
             freed_since_count: false,
         };
-        let capacity = Capacity::open(directory)?;
-        Ok(Volume { directory: directory.to_owned(), capacity, state: Mutex::new(state) })
+        let capacity = Capacity::open(disk, directory)?;
+        Ok(Volume { disk: disk.clone(), directory: directory.to_owned(), capacity, state: Mutex::new(state) })
     }
 
     /// Returns how many of the `wanted` bytes fit into the free blocks.
@@ -117,7 +124,7 @@ impl Volume {
             let open = state.open.iter().filter_map(|(id, inode)| Some((*id, inode.upgrade()?)));
             let open: BTreeMap<_, _> =
                 open.map(|(id, it)| (id, it.allocated.load(Ordering::Relaxed))).collect();
-            if let Ok(closed) = used_by(&self.directory, |id| !open.contains_key(&id)) {
+            if let Ok(closed) = used_by(&self.disk, &self.directory, |id| !open.contains_key(&id)) {
                 state.used = closed + open.values().sum::<u64>();
                 state.counted_at = Some(Instant::now());
                 state.freed_since_count = false;
@@ -128,6 +135,10 @@ impl Volume {
             let _ = self.capacity.update(|limit| limit.map(|it| Limit::Total(it.total(state.used))));
         }
         wanted.min(limit.total(state.used).saturating_sub(state.used) / BLOCK * BLOCK)
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        self.disk.exists(path).unwrap_or(false)
     }
 
     /// Records that `path` is about to be created, or fails with ENOSPC. A new name takes no space, but needs
@@ -150,7 +161,7 @@ struct FaultyDisk {
 impl FaultyDisk {
     fn remove(&self, path: &Path, remove: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let mut state = self.volume.state.lock();
-        if path.exists() {
+        if self.volume.exists(path) {
             state.journal.record_removal(path);
             state.freed_since_count = true;
         }
@@ -161,14 +172,14 @@ impl FaultyDisk {
 impl Disk for FaultyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut state = self.volume.state.lock();
-        let is_new = matches!(mode, OpenMode::Create | OpenMode::CreateNew) && !fs::exists(path)?;
+        let is_new =
+            matches!(mode, OpenMode::Create | OpenMode::CreateNew) && !self.volume.disk.exists(path)?;
         if is_new {
             self.volume.record_creation(&mut state, path)?;
         }
         let truncates = mode == OpenMode::Create && !is_new;
         let inner = self.inner.open(path, if truncates { OpenMode::ReadWrite } else { mode })?;
-        let metadata = fs::metadata(path)?;
-        let id = FileId::of(&metadata);
+        let FileStat { id, len, allocated, .. } = FileStat::at(&self.volume.disk, path)?;
         if is_new {
             state.journal.set_tail(id, None);
         }
@@ -177,8 +188,8 @@ impl Disk for FaultyDisk {
         let inode = shared.unwrap_or_else(|| {
             Arc::new(Inode {
                 id,
-                allocated: AtomicU64::new(allocated(&metadata)),
-                length: Mutex::new(Length { current: metadata.len(), lowest_since_sync: metadata.len() }),
+                allocated: AtomicU64::new(allocated),
+                length: Mutex::new(Length { current: len, lowest_since_sync: len }),
                 syncing: Mutex::new(()),
             })
         });
@@ -204,7 +215,7 @@ impl Disk for FaultyDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.volume.state.lock();
         state.journal.record_rename(from, to);
-        state.freed_since_count |= to.exists();
+        state.freed_since_count |= self.volume.exists(to);
         self.inner.rename(from, to)
     }
 
@@ -214,8 +225,9 @@ impl Disk for FaultyDisk {
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.volume.state.lock();
-        let missing =
-            path.ancestors().take_while(|it| it.starts_with(&self.volume.directory) && !it.exists());
+        let missing = path
+            .ancestors()
+            .take_while(|it| it.starts_with(&self.volume.directory) && !self.volume.exists(it));
         for directory in missing.collect::<Vec<_>>().into_iter().rev() {
             self.volume.record_creation(&mut state, directory)?;
         }

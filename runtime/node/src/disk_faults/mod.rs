@@ -20,19 +20,21 @@ mod power_loss;
 #[cfg(test)]
 mod tests;
 
-use std::fs::{self, Metadata};
+use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
+use minikafka_storage::{Disk, EntryKind};
+use rustix::fs::FileType;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use capacity::limited_space;
 pub(crate) use layer::Volumes;
 pub use power_loss::{PowerLoss, PowerLossReport};
 
-use crate::VolumeSpace;
+use crate::os_file::STAT_BLOCK_BYTES;
+use crate::platform::creation_time_ns;
+use crate::{OsDisk, VolumeSpace};
 
 /// The subdirectory that holds the capacity, the journal and the removed files that are kept.
 const STATE_DIRECTORY: &str = ".minikafka-faults";
@@ -76,7 +78,8 @@ impl DiskFaults {
     /// # Errors
     /// An I/O operation fails.
     pub fn set_capacity(&self, bytes: Option<u64>) -> io::Result<()> {
-        capacity::Capacity::open(&self.directory)?.update(|_| bytes.map(capacity::Limit::Total))
+        capacity::Capacity::open(&OsDisk::BY_PATH, &self.directory)?
+            .update(|_| bytes.map(capacity::Limit::Total))
     }
 
     /// Limits the capacity to what the files take at the node's next write, plus `bytes`.
@@ -87,7 +90,8 @@ impl DiskFaults {
     /// # Errors
     /// An I/O operation fails.
     pub fn leave_free(&self, bytes: u64) -> io::Result<()> {
-        capacity::Capacity::open(&self.directory)?.update(|_| Some(capacity::Limit::Free(bytes)))
+        capacity::Capacity::open(&OsDisk::BY_PATH, &self.directory)?
+            .update(|_| Some(capacity::Limit::Free(bytes)))
     }
 
     /// Drops changes that were not synced. Whatever remains counts as synced afterwards.
@@ -117,8 +121,8 @@ impl DiskFaults {
 /// Removes the fault state that an earlier process has left, for a node that starts without fault injection.
 /// Such a node does not record its syncs, so a later power loss would use the old journal to drop synced
 /// data.
-pub(crate) fn disable(directory: &Path) -> io::Result<()> {
-    if_found(fs::remove_dir_all(directory.join(STATE_DIRECTORY))).map(drop)
+pub(crate) fn disable(disk: &OsDisk, directory: &Path) -> io::Result<()> {
+    if_found(disk.remove_dir(&directory.join(STATE_DIRECTORY))).map(drop)
 }
 
 /// Identifies a file across renames: its inode number and, because those are reused, its creation time.
@@ -126,31 +130,45 @@ pub(crate) fn disable(directory: &Path) -> io::Result<()> {
 struct FileId(u64, u64);
 
 impl FileId {
-    fn of(metadata: &Metadata) -> FileId {
-        // macOS moves the creation time back with the modification time, which compaction sets. APFS reuses
-        // no inode number.
-        if cfg!(target_os = "macos") {
-            return FileId(metadata.ino(), 0);
-        }
-        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        FileId(metadata.ino(), created.map_or(0, |since| since.as_nanos() as u64))
+    fn at(disk: &OsDisk, path: &Path) -> Option<FileId> {
+        FileStat::at(disk, path).ok().map(|stat| stat.id)
     }
+}
 
-    fn at(path: &Path) -> Option<FileId> {
-        fs::metadata(path).ok().as_ref().map(FileId::of)
+/// What the faults need to know about a file. Reading it takes no descriptor.
+#[derive(Debug, Clone, Copy)]
+struct FileStat {
+    id: FileId,
+    is_regular: bool,
+    len: u64,
+    /// The bytes that the file takes on disk, which may differ from its length.
+    allocated: u64,
+}
+
+impl FileStat {
+    #[allow(clippy::unnecessary_cast, reason = "the types of these fields differ between systems")]
+    fn at(disk: &OsDisk, path: &Path) -> io::Result<FileStat> {
+        let stat = disk.stat(path)?;
+        let (directory, relative) = disk.resolve(path)?;
+        Ok(FileStat {
+            id: FileId(stat.st_ino as u64, creation_time_ns(directory, relative).unwrap_or(0)),
+            is_regular: FileType::from_raw_mode(stat.st_mode).is_file(),
+            len: stat.st_size as u64,
+            allocated: stat.st_blocks as u64 * STAT_BLOCK_BYTES,
+        })
     }
 }
 
 /// Visits the files below a directory, apart from the state directory and those that vanish meanwhile.
-fn walk(directory: &Path, visit: &mut impl FnMut(&Path, &Metadata)) -> io::Result<()> {
-    for entry in if_found(fs::read_dir(directory))?.into_iter().flatten() {
-        let entry = entry?;
-        match if_found(entry.metadata())? {
-            Some(metadata) if metadata.is_file() => visit(&entry.path(), &metadata),
-            Some(metadata) if metadata.is_dir() && entry.file_name() != STATE_DIRECTORY => {
-                walk(&entry.path(), visit)?;
+fn walk(disk: &OsDisk, directory: &Path, visit: &mut impl FnMut(&Path, FileStat)) -> io::Result<()> {
+    for entry in if_found(disk.list(directory))?.into_iter().flatten() {
+        let path = directory.join(&entry.name);
+        if entry.kind != EntryKind::Directory {
+            if let Some(stat) = if_found(FileStat::at(disk, &path))?.filter(|stat| stat.is_regular) {
+                visit(&path, stat);
             }
-            _ => {}
+        } else if entry.name != STATE_DIRECTORY {
+            walk(disk, &path, visit)?;
         }
     }
     Ok(())

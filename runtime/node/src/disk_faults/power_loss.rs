@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::journal::{Journal, NameChange, NameChangeKind};
 use super::{BLOCK, FileId, if_found, walk};
-use crate::DirLock;
+use crate::{DirLock, OsDisk};
 
 /// What becomes of the changes that were not synced. Truncations and overwrites always survive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,10 +49,10 @@ pub(super) fn apply(
     loss: PowerLoss,
     spared: impl Fn(&Path) -> bool,
 ) -> io::Result<PowerLossReport> {
-    let _lock = DirLock::take(directory).map_err(|error| {
+    let lock = DirLock::take(directory).map_err(|error| {
         io::Error::new(io::ErrorKind::ResourceBusy, format!("{error}; kill the node first"))
     })?;
-    let mut journal = Journal::open(directory)?;
+    let mut journal = Journal::open(lock.disk(), directory)?;
     let mut random = fastrand::Rng::with_seed(if let PowerLoss::Random { seed } = loss { seed } else { 0 });
     let mut report = PowerLossReport::default();
 
@@ -76,11 +76,11 @@ pub(super) fn apply(
 
     // Find the unsynced tails under the names that the files have now.
     let mut tails = BTreeMap::new();
-    walk(directory, &mut |path, metadata| {
-        if let Some(&start) = journal.tails.get(&FileId::of(metadata)).filter(|it| **it < metadata.len())
+    walk(lock.disk(), directory, &mut |path, stat| {
+        if let Some(&start) = journal.tails.get(&stat.id).filter(|it| **it < stat.len)
             && !path.strip_prefix(directory).is_ok_and(&spared)
         {
-            tails.insert(path.to_owned(), start..metadata.len());
+            tails.insert(path.to_owned(), start..stat.len);
         }
     })?;
 
@@ -120,7 +120,7 @@ fn undo(directory: &Path, change: &NameChange, kept: &Path) -> io::Result<()> {
     match &change.kind {
         NameChangeKind::Created if path.is_dir() => fs::remove_dir_all(&path)?,
         NameChangeKind::Created => drop(if_found(fs::remove_file(&path))?),
-        NameChangeKind::Renamed { from, file } if FileId::at(&path) == Some(*file) => {
+        NameChangeKind::Renamed { from, file } if FileId::at(&OsDisk::BY_PATH, &path) == Some(*file) => {
             fs::rename(&path, directory.join(from))?;
         }
         NameChangeKind::Renamed { .. } | NameChangeKind::Removed => {}

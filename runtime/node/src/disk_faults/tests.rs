@@ -16,12 +16,13 @@ struct Node {
 impl Node {
     fn new() -> Node {
         let directory = tempfile::tempdir().unwrap();
-        let disk = Faults::new().disk(Arc::new(OsDisk), directory.path(), true);
+        let disk = Faults::new().disk(Arc::new(OsDisk::BY_PATH), &OsDisk::BY_PATH, directory.path(), true);
         Node { faults: DiskFaults::open(directory.path()).unwrap(), directory, disk }
     }
 
     fn restart(&mut self, enabled: bool) {
-        self.disk = Faults::new().disk(Arc::new(OsDisk), self.directory.path(), enabled);
+        self.disk =
+            Faults::new().disk(Arc::new(OsDisk::BY_PATH), &OsDisk::BY_PATH, self.directory.path(), enabled);
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -92,7 +93,8 @@ fn free_space_is_counted_from_what_the_node_holds() {
 #[test]
 fn both_roles_share_one_capacity() {
     let (directory, faults) = (tempfile::tempdir().unwrap(), Faults::new());
-    let [broker, controller] = [(); 2].map(|()| faults.disk(Arc::new(OsDisk), directory.path(), true));
+    let [broker, controller] =
+        [(); 2].map(|()| faults.disk(Arc::new(OsDisk::BY_PATH), &OsDisk::BY_PATH, directory.path(), true));
     DiskFaults::open(directory.path()).unwrap().set_capacity(Some(BLOCK)).unwrap();
     let metadata = controller.open(&directory.path().join("metadata"), OpenMode::Create).unwrap();
     broker.open(&directory.path().join("records"), OpenMode::Create).unwrap().write_at(b"x", 0).unwrap();

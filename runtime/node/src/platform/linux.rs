@@ -2,10 +2,11 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate, statx};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
@@ -16,6 +17,15 @@ use super::stats::{CpuTicks, Machine, ProcessUsage};
 const TICK_MS: u64 = 10;
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
+
+/// When a file was created, in nanoseconds since 1970, if its file system records that.
+pub(crate) fn creation_time_ns(directory: BorrowedFd<'_>, path: &Path) -> Option<u64> {
+    let stat = statx(directory, path, AtFlags::empty(), StatxFlags::BTIME).ok()?;
+    let since_1970 = Duration::new(stat.stx_btime.tv_sec.try_into().ok()?, stat.stx_btime.tv_nsec);
+    StatxFlags::from_bits_retain(stat.stx_mask)
+        .contains(StatxFlags::BTIME)
+        .then_some(since_1970.as_nanos() as u64)
+}
 
 /// Makes the kernel send SIGTERM to this process when the thread that started it, in process `parent`, exits.
 ///

@@ -20,7 +20,7 @@ use portable as native;
 
 pub(crate) use allocator::live_heap_bytes;
 pub use allocator::{raise_malloc_thresholds, start_malloc_trimmer};
-pub(crate) use native::{allocate_ahead, sync_file_system};
+pub(crate) use native::{allocate_ahead, creation_time_ns, sync_file_system};
 pub use native::{
     cpu_ticks, end_with_parent, evict_from_page_cache, is_tmpfs, listening_process, machine, preallocate,
     process_usage, processes_in_groups, processes_with_variable, thread_cpu,

@@ -13,6 +13,16 @@ use super::stats::{CpuTicks, Machine, ProcessUsage};
 
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Unknown, because macOS moves the creation time back with the modification time, which compaction sets. APFS
+/// reuses no inode number, so that alone identifies a file.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn creation_time_ns(
+    _directory: std::os::fd::BorrowedFd<'_>,
+    _path: &std::path::Path,
+) -> Option<u64> {
+    None
+}
+
 /// Starts a thread that sends SIGTERM to this process when process `parent` exits.
 ///
 /// # Errors

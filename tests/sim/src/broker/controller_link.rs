@@ -33,7 +33,7 @@ enum Call {
 }
 
 pub(super) struct Link {
-    incarnation: IncarnationId,
+    pub(super) incarnation: IncarnationId,
     pub(super) epoch: Option<BrokerEpoch>,
     /// The first one is presumed to be active.
     voters: Vec<ControllerId>,
@@ -187,6 +187,7 @@ impl Broker {
             partition_epoch: proposal.partition_epoch,
             isr: proposal.isr.iter().map(|(&broker, &epoch)| IsrMember { broker, epoch }).collect(),
             recovering: false,
+            releases: proposal.releases,
         };
         let request = AlterPartition { from: BrokerIdentity { broker: self.id, epoch }, items: vec![item] };
         self.call(Call::AlterPartition(at, proposal), Command::AlterPartition(request));
@@ -217,6 +218,7 @@ impl Broker {
                         hangs_seen_after: self.probe_request,
                         probed_after: if disk.has_probed { self.probe_request } else { None },
                         ignores_case: self.rt.logs.ignores_case(),
+                        final_log_ends: self.rt.logs.final_log_ends(),
                         max_level: minikafka_metadata::MAX_LEVEL,
                     };
                     self.call(Call::Heartbeat, Command::Heartbeat(heartbeat));
@@ -259,6 +261,7 @@ impl Broker {
             forced_over: Vec::new(),
             last_ran: None,
             history: self.rt.logs.history(),
+            stored_incarnations: self.rt.logs.stored_incarnations(),
             max_level: minikafka_metadata::MAX_LEVEL,
         })
     }
@@ -352,6 +355,16 @@ impl Broker {
         let image = image.expect("the broker has seen its registration").with_checksum(self.link.checksum);
         if let Err(error) = self.rt.logs.apply(&self.rt, image, delta) {
             self.exit_for_lost_metadata(&error);
+        }
+        if self.rt.logs.has_uncreated_logs() {
+            self.rt.timers.set(&self.cx, self.cx.now().after(self.cx.millis(0..100)), Timer::CreateLogs);
+        }
+    }
+
+    /// While changes are held back, [`Broker::release_metadata`] resumes the creation.
+    pub(super) fn create_next_logs(&mut self) {
+        if self.link.held_at.is_none() {
+            self.apply_to_logs(&Delta::default());
         }
     }
 

@@ -18,6 +18,7 @@ impl Broker {
             id: self.id,
             fenced: self.image.broker(self.id).is_none_or(|it| it.fenced),
             is_applying_metadata: false,
+            applied_offset: None,
             controller_silence_ms: self.link.last_metadata.map(|at| self.ms_since(at)),
             metadata_offset: self.image.offset(),
             partition,

@@ -13,7 +13,14 @@ pub(super) fn record(
     now: Mono,
 ) {
     match *event {
-        ReplicaEvent::Election { unclean: true, awaits_followers, leader_epoch, epoch_start, .. } => {
+        ReplicaEvent::Election {
+            unclean: true,
+            is_displaced: false,
+            awaits_followers,
+            leader_epoch,
+            epoch_start,
+            ..
+        } => {
             histories.elected_uncleanly(topic, partition, leader_epoch, epoch_start.0, awaits_followers, now);
         }
         ReplicaEvent::Truncation {

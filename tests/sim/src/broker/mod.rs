@@ -78,7 +78,7 @@ impl Broker {
             rt.timers.set(cx, cx.now(), Timer::Cleaner);
         }
         rt.timers.set(cx, cx.now(), Timer::Feed);
-        Ok(Broker {
+        let broker = Broker {
             cx: Rc::clone(cx),
             histories: minikafka_watch::ReplicaHistories::new(id),
             id,
@@ -100,12 +100,14 @@ impl Broker {
             gate: gate::Gate::default(),
             parked: BTreeMap::new(),
             tail_cache: minikafka_storage::TailCache::default(),
-        })
+        };
+        broker.rt.logs.store_incarnation(broker.link.incarnation)?;
+        Ok(broker)
     }
 
     /// Whether a replica may lack some of the metadata in [`Broker::image`].
     pub(crate) fn has_unapplied_metadata(&self) -> bool {
-        self.link.held_at.is_some() || !self.rt.stalls.is_empty()
+        self.link.held_at.is_some() || !self.rt.stalls.is_empty() || self.rt.logs.has_uncreated_logs()
     }
 
     /// The epoch of this process's registration.
@@ -145,7 +147,7 @@ impl Broker {
         while let Some(deferred) = self.rt.next_deferred() {
             match deferred {
                 Deferred::Effect(handle, effect) => self.perform(handle.at, effect),
-                Deferred::Resign(at, resignation) => self.alter_partition(at, resignation),
+                Deferred::Propose(at, proposal) => self.alter_partition(at, proposal),
                 Deferred::Event(event) => self.report(event),
             }
         }
@@ -195,6 +197,7 @@ impl Broker {
                 self.rt.stalls.end_all();
                 self.release_metadata();
             }
+            Timer::CreateLogs => self.create_next_logs(),
             Timer::HeldWrite(stream) => self.drive_connection(stream),
             Timer::Sync | Timer::SlowSync => unreachable!("only controllers set them"),
         }
@@ -241,6 +244,8 @@ impl Broker {
             LogEvent::StorageUnavailable { .. } => self.cx.count(Event::StorageUnavailable),
             LogEvent::FormerDirectory { .. } => self.cx.count(Event::FormerDirectoryMarked),
             LogEvent::OutdatedDirectory { .. } => self.cx.count(Event::OutdatedDirectoryMarked),
+            LogEvent::LogsDisplaced { .. } => self.cx.count(Event::LogsDisplaced),
+            LogEvent::RecordsLost { .. } => self.cx.count(Event::LossReported),
             LogEvent::RepairBlocked { .. } => self.cx.count(Event::RepairBlocked),
             LogEvent::RepairCompleted { .. } => self.cx.count(Event::RepairCompleted),
             LogEvent::RepairAbandoned { .. } => self.cx.count(Event::RepairAbandoned),

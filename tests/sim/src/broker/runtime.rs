@@ -34,7 +34,7 @@ pub(crate) type Handle = Rc<Hosted>;
 /// Work that the broker does once the log manager has returned.
 pub(super) enum Deferred {
     Effect(Handle, Effect),
-    Resign(TopicPartition, IsrProposal),
+    Propose(TopicPartition, IsrProposal),
     Event(LogEvent),
 }
 
@@ -64,6 +64,7 @@ fn config(cx: &Context, broker: BrokerId) -> LogManagerConfig {
         scrub_interval: ms(1500),
         scrub_bytes_per_second: 1 << 20,
         index_eviction_interval: ms(300),
+        new_logs_per_step: 1,
         spare_descriptors: 1,
         reserve_bytes: 2048,
         seeded: None,
@@ -255,8 +256,8 @@ impl Runtime for SimRuntime {
     /// Clients cannot see a step in progress, so there is nothing to publish early.
     fn leaders_ready(&self) {}
 
-    fn resign(&self, at: TopicPartition, resignation: IsrProposal) {
-        self.deferred.borrow_mut().push_back(Deferred::Resign(at, resignation));
+    fn propose(&self, at: TopicPartition, proposal: IsrProposal) {
+        self.deferred.borrow_mut().push_back(Deferred::Propose(at, proposal));
     }
 
     fn wake(&self) {

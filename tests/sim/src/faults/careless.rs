@@ -4,15 +4,15 @@
 //! partition may be left waiting. These are the exceptions, because a restored backup looks the same to every node:
 //!
 //! - All brokers have stopped, and a replica starts on a copy from within its last broker epoch.
-//! - All brokers have stopped, and each replica that has the records is on another directory. Either at most one of
-//!   those is empty, or one is an outdated copy, which waits only briefly.
+//! - The brokers have registered before the cluster was finalized. All have stopped, and each replica that has the
+//!   records is on another directory. Either at most one of those is empty, or one is an outdated copy, which waits only briefly.
 //!
 //! Even then the records must be set aside. The operator may also give up the right directories for good.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use minikafka_model::{BrokerId, TopicPartition};
+use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_replication::{Release, ReleaseScope};
 use minikafka_storage::SimDisk;
 
@@ -157,7 +157,7 @@ impl Injector {
         if self.cx.chance(50) {
             self.work_after_backup()?;
         }
-        self.await_identity()?;
+        self.await_upgrade()?;
         self.settle()?;
         for (id, mistake) in mistakes.iter_mut().filter(|(_, it)| it.slip == Slip::SameEpoch) {
             mistake.spare = self.cluster.machine(Node::Broker(*id)).disk.copy();
@@ -242,7 +242,8 @@ impl Injector {
             let slips = state.replicas.iter().filter_map(|id| Some(mistakes.get(id)?.slip));
             let count = |slip| slips.clone().filter(|it| *it == slip).count();
 
-            let must_wait = count(Slip::Empty) >= 2 && count(Slip::Outdated) == 0;
+            let is_tracked = self.cx.workload.upgraded_at == Mono(0);
+            let must_wait = is_tracked || (count(Slip::Empty) >= 2 && count(Slip::Outdated) == 0);
             let has_records = holders.iter().any(|id| !mistakes.contains_key(id));
             let is_excused = allows_unclean_elections(&image, at.topic)
                 || count(Slip::SameEpoch) > 0
@@ -258,7 +259,7 @@ impl Injector {
     /// `leader elect --all --type empty`, and then `--type unclean` if that has not been enough.
     fn give_up_directories(&mut self) -> Checked {
         let deadline = self.cx.now().after(self.cx.setup.healing);
-        let mut scope = ReleaseScope::AllReplicasNew;
+        let mut scope = ReleaseScope::AllDisplaced;
         while self.cluster.is_healthy().is_err() && self.cx.now() < deadline {
             if self.release(scope).iter().any(|it| matches!(it, Release::OutOfScope(_))) {
                 scope = ReleaseScope::Any;

@@ -20,7 +20,7 @@ use super::{Action, Injector};
 use crate::context::Checked;
 use crate::coverage::{Event, Fault};
 use crate::message::Node;
-use crate::setup::{DATA_DIR, SESSION, ms};
+use crate::setup::{DATA_DIR, SESSION, Workload, ms};
 
 /// What is removed from a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -194,17 +194,21 @@ impl Injector {
         Ok(self.cluster.machine(node).disk.copy())
     }
 
-    /// Waits until the controllers recognize former directories.
-    pub(super) fn await_identity(&mut self) -> Checked {
+    /// Waits for the finalization, if there is to be one. The manual allows that only in a healthy cluster.
+    pub(super) fn await_upgrade(&mut self) -> Checked {
         self.eventually(|it| {
-            ensure!(it.cluster.image().identity_enabled(), "the upgrade is not finalized");
+            let stays_unfinalized = it.cx.workload.upgraded_at == Workload::NEVER;
+            ensure!(
+                stays_unfinalized || it.cluster.image().tracks_directories(),
+                "the upgrade is not finalized"
+            );
             Ok(())
         })
     }
 
     /// Restarts a broker without its disk, and lets it catch up.
     pub(super) fn run_on_empty_directory(&mut self, id: BrokerId) -> Checked {
-        self.await_identity()?;
+        self.await_upgrade()?;
         self.settle()?;
 
         self.stop(Node::Broker(id))?;

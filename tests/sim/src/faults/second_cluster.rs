@@ -11,9 +11,7 @@ use crate::setup::ms;
 impl Injector {
     pub(crate) fn start_controllers_without_disks(&mut self) -> Checked<bool> {
         self.settle()?;
-        // Voters of a release without cluster identities would found a cluster that no node can tell from the first.
-        let has_old_voters = self.cx.now() < self.cx.workload.upgraded_at;
-        if has_old_voters || !self.all_may_become_unreliable() {
+        if !self.all_may_become_unreliable() {
             return Ok(false);
         }
         let controllers: Vec<_> = self.cluster.controller_ids.iter().copied().map(Node::Controller).collect();

@@ -84,6 +84,14 @@ impl Run {
             .replace_files(BrokerId(broker), &Replacement { removed: Removed::VisibleFiles, copy: None })
     }
 
+    /// Runs `rm -r DIR/*-*` on a stopped broker, which leaves `meta.properties`.
+    #[track_caller]
+    pub fn empty_but_keep_id(&mut self, broker: i32) -> StepResult {
+        self.begin(format_args!("remove the logs and checkpoints of {broker}"));
+        let replacement = Replacement { removed: Removed::LogsAndCheckpoints, copy: None };
+        self.injector.replace_files(BrokerId(broker), &replacement)
+    }
+
     /// Runs `rm -r DIR/*/` on a stopped broker, which leaves the checkpoints.
     #[track_caller]
     pub fn remove_logs(&mut self, broker: i32) -> StepResult {

@@ -31,6 +31,7 @@ use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
+use minikafka_model::Mono;
 use minikafka_raft::Timers;
 
 use crate::cluster::{Cluster, FIRST_CONTROLLER};
@@ -82,6 +83,9 @@ pub struct Schedule {
     shape: Shape,
     is_combined: bool,
     has_groups: bool,
+    is_finalized: bool,
+    /// Whether the topic is created before the first step.
+    has_topic: bool,
     /// The quorum's timers, if the cluster has the timers of a deployment.
     deployed_timers: Option<Timers>,
     topic_config: BTreeMap<&'static str, &'static str>,
@@ -101,6 +105,8 @@ impl Schedule {
             shape,
             is_combined: false,
             has_groups: false,
+            is_finalized: true,
+            has_topic: true,
             deployed_timers: None,
             topic_config: topic_config.into(),
             bug: None,
@@ -122,6 +128,16 @@ impl Schedule {
     /// Adds consumer groups. Their partition has the same replicas as the topic's.
     pub fn with_groups(self) -> Schedule {
         Schedule { has_groups: true, ..self }
+    }
+
+    /// Leaves the cluster at the feature level of the previous release.
+    pub fn unfinalized(self) -> Schedule {
+        Schedule { is_finalized: false, ..self }
+    }
+
+    /// Leaves it to [`Run::create_topic`] to create the topic.
+    pub fn without_topic(self) -> Schedule {
+        Schedule { has_topic: false, ..self }
     }
 
     /// Gives the brokers the default sessions and heartbeats instead of short ones, and the quorum these timers.
@@ -149,19 +165,29 @@ impl Schedule {
     /// # Errors
     /// A step fails, an invariant is violated, or the cluster does not recover.
     pub fn run(&self, seed: u64) -> Result<(), Failure> {
+        // A trace costs more than the run itself, so only a failure is repeated with one.
+        self.simulate(seed, false).map_err(|failure| self.simulate(seed, true).err().unwrap_or(failure))
+    }
+
+    fn simulate(&self, seed: u64, trace: bool) -> Result<(), Failure> {
         let deployed_quorum_timers = self.deployed_timers.unwrap_or_default();
-        let setup = Setup { elr: true, trace: true, deployed_quorum_timers, ..Setup::of_seed(seed) };
+        let setup = Setup { elr: true, trace, deployed_quorum_timers, ..Setup::of_seed(seed) };
         let workload = Workload {
             is_combined: self.is_combined,
             has_groups: self.has_groups,
+            upgraded_at: if self.is_finalized { Mono(0) } else { Workload::NEVER },
             has_deployed_timers: self.deployed_timers.is_some(),
             compacts: self.topic_config.get("cleanup.policy").is_some_and(|it| it.contains("compact")),
             ..Workload::default()
         };
         let cx = Rc::new(Context::new(&setup, workload, self.bug));
-        let mut run = Run::new(&cx, Cluster::new(&cx, self.shape.brokers, self.shape.controllers));
+        let cluster = Cluster::new(&cx, self.shape.brokers, self.shape.controllers);
+        let mut run = Run::new(&cx, cluster, self.topic_config.clone());
         let result = catch_panic(|| {
-            run.start_cluster(&self.topic_config)?;
+            run.start_cluster()?;
+            if self.has_topic {
+                run.create_topics()?;
+            }
             (self.steps)(&mut run)?;
             run.finish()
         });

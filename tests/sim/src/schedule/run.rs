@@ -63,6 +63,7 @@ fn node(id: i32) -> Node {
 pub struct Run {
     cx: Rc<Context>,
     pub(super) injector: Injector,
+    topic_config: BTreeMap<&'static str, &'static str>,
     /// The records that [`Run::append`] has sent.
     appended: u32,
     /// The name and the source line of the current step.
@@ -277,6 +278,18 @@ impl Run {
         self.injector.slow_down_quorum(slowness);
     }
 
+    /// Creates the topic on these brokers, and waits until the controllers have committed it.
+    #[track_caller]
+    pub fn create_topic(&mut self, replicas: &[i32]) -> StepResult {
+        self.begin("create the topic");
+        if self.topic_config.get("min.insync.replicas") == Some(&"1") {
+            self.injector.cluster.checker.allows_single_copies = true;
+        }
+        let replicas = replicas.iter().copied().map(BrokerId).collect();
+        self.submit(admin::create_assigned_topic(ARCHIVE, replicas, &self.topic_config))?;
+        self.wait_for(|it| it.cluster.image().topic_id(ARCHIVE).is_some())
+    }
+
     /// Creates a second topic on these brokers, and waits until the controllers have committed it.
     #[track_caller]
     pub fn create_second_topic(&mut self, replicas: &[i32]) -> StepResult {
@@ -370,8 +383,18 @@ impl Run {
         Ok(())
     }
 
-    pub(super) fn new(cx: &Rc<Context>, cluster: Cluster) -> Run {
-        Run { cx: Rc::clone(cx), injector: Injector::new(cx, cluster), appended: 0, step: String::new() }
+    pub(super) fn new(
+        cx: &Rc<Context>,
+        cluster: Cluster,
+        topic_config: BTreeMap<&'static str, &'static str>,
+    ) -> Run {
+        Run {
+            cx: Rc::clone(cx),
+            injector: Injector::new(cx, cluster),
+            topic_config,
+            appended: 0,
+            step: String::new(),
+        }
     }
 
     /// What the conditions see now.
@@ -379,15 +402,17 @@ impl Run {
         State(&self.injector)
     }
 
-    pub(super) fn start_cluster(&mut self, topic_config: &BTreeMap<&str, &str>) -> Checked {
+    pub(super) fn start_cluster(&mut self) -> Checked {
         self.heal()?;
         self.begin("start the cluster");
-        self.wait_for(|it| it.cluster.is_healthy().is_ok())?;
-        self.begin("create the topic");
-        self.submit(admin::create_assigned_topic(ARCHIVE, [1, 2, 3].map(BrokerId).into(), topic_config))?;
+        self.wait_for(|it| it.cluster.is_healthy().is_ok())
+    }
+
+    pub(super) fn create_topics(&mut self) -> Checked {
+        self.create_topic(&[1, 2, 3])?;
         self.wait_for(|it| it.cluster.has_converged().is_ok())?;
         if self.cx.workload.has_groups {
-            let mut config = topic_config.clone();
+            let mut config = self.topic_config.clone();
             config.insert("internal.segment.bytes", "4096");
             self.submit(admin::create_assigned_topic(
                 OFFSETS_TOPIC,

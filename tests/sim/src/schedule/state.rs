@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use minikafka_history::RecordId;
 use minikafka_log_manager::RepairStage;
 use minikafka_metadata::PartitionState;
 use minikafka_model::{BrokerId, Offset, TopicPartition};
 use minikafka_replication::{Replica, Severity};
+use minikafka_report::LossKind;
 
 use crate::admin::{self, ARCHIVE};
 use crate::coverage::Event;
@@ -101,6 +103,23 @@ impl State<'_> {
         found.is_some_and(|records| records.iter().any(|it| it.offset.0 == offset))
     }
 
+    /// The records in a replica's log, from offset 0 on.
+    pub fn records(&self, broker: i32) -> Option<Vec<RecordId>> {
+        let found =
+            self.replica(broker, |it| records::read(it.log()?, Offset(0), it.bounds()?.log_end).ok())?;
+        Some(found.iter().map(|record| record.id).collect())
+    }
+
+    /// Whether a broker has reported that committed records may be lost.
+    pub fn reports_loss(&self) -> bool {
+        self.has_seen(Event::LossReported) || self.losses().any(|kind| kind.may_drop_committed_records())
+    }
+
+    /// Whether a broker reports that it leads again after a crash.
+    pub fn reports_crash(&self) -> bool {
+        self.losses().any(|kind| matches!(kind, LossKind::CrashedLeader { .. }))
+    }
+
     /// A replica's own high watermark.
     pub fn high_watermark(&self, broker: i32) -> Option<i64> {
         self.replica(broker, Replica::bounds).map(|it| it.high_watermark.0)
@@ -128,6 +147,14 @@ impl State<'_> {
 
     pub(super) fn partition(&self) -> TopicPartition {
         admin::partition(self.0.cluster.image(), ARCHIVE, 0).expect("the topic exists before the first step")
+    }
+
+    /// The losses in the histories of the running brokers.
+    fn losses(&self) -> impl Iterator<Item = LossKind> {
+        let cluster = &self.0.cluster;
+        let brokers = cluster.broker_ids.iter().filter_map(|id| cluster.broker(*id));
+        let histories = brokers.flat_map(|broker| broker.histories.list(cluster.cx.now(), |_| true));
+        histories.flat_map(|history| history.losses).map(|loss| loss.kind)
     }
 
     fn metadata(&self) -> &PartitionState {

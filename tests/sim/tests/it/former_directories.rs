@@ -24,7 +24,8 @@ fn run_without_disk(run: &mut Run) -> Result<Backup, String> {
     Ok(disk)
 }
 
-/// Continues with all brokers down. Broker 1 was the last leader, and has its former directory.
+/// Continues with all brokers down. Broker 1 was the last leader, and has its former directory. The cluster is not
+/// finalized, so the marks in that directory are the only evidence. `directory_sequences.rs` has finalized ones.
 fn after_full_stop(min_isr: &'static str, steps: fn(&mut Run) -> StepResult) -> Schedule {
     let schedule = Schedule::new(THREE_BROKERS, move |run| {
         let disk = run_without_disk(run)?;
@@ -36,7 +37,7 @@ fn after_full_stop(min_isr: &'static str, steps: fn(&mut Run) -> StepResult) -> 
         run.swap_disk(1, Some(disk))?;
         steps(run)
     });
-    schedule.with_config("min.insync.replicas", min_isr)
+    schedule.with_config("min.insync.replicas", min_isr).unfinalized()
 }
 
 /// Broker 3 starts too, because with a minimum of two it must leave the ELR before broker 1 is elected.

@@ -1,6 +1,7 @@
 //! Tests of the simulator, in one binary.
 
 mod compacted_copies;
+mod directory_sequences;
 mod former_directories;
 mod ordinary_procedures;
 mod restores;

@@ -87,7 +87,7 @@ fn another_topic_waits_for_an_absent_broker_until_an_unclean_election_names_it()
         recreate_only(run, &[1, 2])?;
         run.until("the partition waits", |it| it.awaits_directories())?;
 
-        assert!(!run.release(ReleaseScope::Nothing) && !run.release(ReleaseScope::AllReplicasNew));
+        assert!(!run.release(ReleaseScope::Nothing) && !run.release(ReleaseScope::AllDisplaced));
         run.expect_for(LONG, "it still waits", |it| it.awaits_directories())?;
         assert!(run.release(ReleaseScope::Any));
         await_writes(run, &[1, 2])

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use minikafka_log_manager::RepairStage;
-use minikafka_replication::Severity;
+use minikafka_replication::{ReleaseScope, Severity};
 use minikafka_sim::Event;
 use minikafka_sim::schedule::{Backup, CONTROLLER, Field, Run, Schedule, Shape, StepResult};
 
@@ -84,7 +84,8 @@ pub(crate) fn emptied_eligible_replica() -> Schedule {
         run.write(5)?;
         stop_one_by_one(run)?;
         run.remove_marker_checksum(1)?;
-        run.empty(1)?;
+        // With a new directory id, the controller would not trust the marker anyway.
+        run.empty_but_keep_id(1)?;
         start_broker_1_alone(run)
     })
 }
@@ -261,6 +262,9 @@ pub(crate) fn copy_after_deleting_all_records() -> Schedule {
         run.stop(1)?;
         run.restore(1, &backup)?;
         run.heal()?;
+        run.until("the partition waits", |it| it.awaits_directories())?;
+        run.expect_for(MOMENT, "the followers report", |it| it.awaits_directories())?;
+        assert!(run.release(ReleaseScope::Any));
         await_full_isr(run)?;
         run.expect("the copy's end has won", |it| it.log_end(2) == Some(10) && it.log_end(3) == Some(10))
     })
@@ -319,7 +323,7 @@ pub(crate) fn restored_coordinator() -> Schedule {
         run.start(1)?;
         run.start(3)?;
         run.until("broker 1 leads", |it| it.leader() == Some(1))?;
-        run.expect_for(ALL_TIMEOUTS, "it waits for broker 2", |it| it.damage(1) == Some(Severity::Outdated))
+        run.expect_for(ALL_TIMEOUTS, "it waits for broker 2", |it| it.damage(1) == Some(Severity::Superseded))
     })
     .with_groups()
 }

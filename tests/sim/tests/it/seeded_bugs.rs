@@ -3,6 +3,7 @@
 use minikafka_sim::schedule::Schedule;
 use minikafka_sim::{Bug, Fault, Runs, Setup, World};
 
+use crate::directory_sequences::{self, Kind, Step, Stop};
 use crate::{
     former_directories, ordinary_procedures, restores, schedules, stale_replicas, stalls, wrong_directories,
 };
@@ -100,7 +101,8 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     ]
 }
 
-/// The rules for emptied directories, older copies and restored controllers, in the same form.
+/// The rules for emptied directories, older copies and restored controllers, in the same form. Once a cluster is
+/// finalized, the metadata makes up for a bug in what a broker concludes from its own files.
 fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     use minikafka_log_manager::SeededBug as LogManager;
     use minikafka_replication::SeededBug as Replication;
@@ -114,26 +116,34 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (LogManager::FormerDirectoryTrusted, former_directories::late_follower("2"), LOSS),
         (LogManager::SupersededLogsNotSaved, former_directories::crash_while_waiting(), STALE_READ),
         (LogManager::UnfencedBeforeMarkIsSaved, former_directories::unsaved_mark(), STALE_READ),
-        (LogManager::NewLogsNotSaved, wrong_directories::restart_without_volumes(), LOSS),
+        (LogManager::NewLogsNotSaved, wrong_directories::restart_without_volumes().unfinalized(), LOSS),
         (
             LogManager::MarksOutliveTheirDirectory,
-            ordinary_procedures::data_copied_back(0),
+            ordinary_procedures::data_copied_back(0).unfinalized(),
             "until all replicas have",
         ),
-        (LogManager::OutdatedDirectoryTrusted, wrong_directories::outdated_copy(), LOSS),
-        (LogManager::OutdatedDirectoryForgotten, wrong_directories::outdated_copy_started_twice(), LOSS),
+        (LogManager::OutdatedDirectoryTrusted, wrong_directories::outdated_copy().unfinalized(), LOSS),
+        (
+            LogManager::OutdatedDirectoryForgotten,
+            wrong_directories::outdated_copy_started_twice().unfinalized(),
+            LOSS,
+        ),
         (LogManager::UnassignedLogsRemembered, wrong_directories::lost_log_assigned_again(), "no damage"),
-        (LogManager::EmptiedBrokerStaysEligible, restores::emptied_eligible_replica(), LOSS),
-        (LogManager::MarkerWithoutChecksum, restores::restored_eligible_replica(), LOSS),
-        (LogManager::OlderCopyLeadsUnchecked, restores::last_leader_restored_twice(), LOSS),
-        (LogManager::StaleMarkerForgotten, restores::last_leader_restored_twice(), LOSS),
+        (LogManager::EmptiedBrokerStaysEligible, restores::emptied_eligible_replica().unfinalized(), LOSS),
+        (LogManager::MarkerWithoutChecksum, restores::restored_eligible_replica().unfinalized(), LOSS),
+        (LogManager::OlderCopyLeadsUnchecked, restores::last_leader_restored_twice().unfinalized(), LOSS),
+        (LogManager::StaleMarkerForgotten, restores::last_leader_restored_twice().unfinalized(), LOSS),
         (LogManager::OlderCopyLeadsWithNewLog, restores::copy_without_the_partition(), LOSS),
         (
             LogManager::OlderCopyCountsAsShortened,
-            restores::copy_after_a_power_loss(),
+            restores::copy_after_a_power_loss().unfinalized(),
             "the later log has won",
         ),
-        (LogManager::StaleMarkerRemovedBeforeCatchUp, restores::restore_after_a_tombstone_expired(), REVIVAL),
+        (
+            LogManager::StaleMarkerRemovedBeforeCatchUp,
+            restores::restore_after_a_tombstone_expired().unfinalized(),
+            REVIVAL,
+        ),
         (
             LogManager::FinishedRepairResumed,
             crate::two_pass_copies::finished_repair(),
@@ -147,7 +157,7 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (Replication::FormerDirectoryStopsWaiting, former_directories::crash_while_waiting(), STALE_READ),
         (Replication::NewLogsTakeOver, wrong_directories::all_volumes_missing([1, 2, 3]), LOSS),
         (Replication::FirstReturnedDirectoryTakesOver, wrong_directories::stale_volume_returns_first(), LOSS),
-        (Replication::LastNewLogTakenForReplacedDisk, wrong_directories::only_copy_returns_last(), LOSS),
+        (Replication::SingleCopyIgnored, wrong_directories::only_copy_returns_last(), LOSS),
         (
             Replication::AbsentBrokerAwaitedForever,
             ordinary_procedures::absent_broker(&[1, 2]),
@@ -175,7 +185,7 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         ),
         (
             Replication::EmptiedFollowerIgnored,
-            restores::restore_after_deleting_all_records(),
+            restores::restore_after_deleting_all_records().unfinalized(),
             "went back from 10 to 5|lacks committed records below 10|leave the valid offset 10",
         ),
         (
@@ -183,7 +193,11 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             restores::copy_after_deleting_all_records(),
             "the copy's end has won",
         ),
-        (Replication::OlderCopyContinuedOverGap, restores::restore_after_a_tombstone_expired(), REVIVAL),
+        (
+            Replication::OlderCopyContinuedOverGap,
+            restores::restore_after_a_tombstone_expired().unfinalized(),
+            REVIVAL,
+        ),
         (
             Replication::CopyContinuedFromAnotherLeader,
             crate::compacted_copies::copy_from_two_leaders(
@@ -230,6 +244,11 @@ fn each_rare_bug_fails_its_schedule() {
 #[test]
 fn each_restore_bug_fails_its_schedule() {
     assert_schedules_fail(restore_bugs());
+}
+
+#[test]
+fn the_restore_schedules_pass_without_their_bugs() {
+    restore_bugs().iter().for_each(|(_, schedule, _)| schedule.check());
 }
 
 /// The bugs that let a leader combine two metadata images, each with its schedule.
@@ -285,6 +304,37 @@ fn transaction_bugs() -> [(Bug, &'static str); 4] {
     ]
 }
 
+/// The bugs that the enumeration must find, each with a sequence of a sole replica and the rule that it breaks.
+fn directory_bugs() -> [(Bug, Vec<Step>, &'static str); 4] {
+    use minikafka_log_manager::SeededBug::{
+        DisplacementIgnored, FormerDirectoryReportedAsLoss, IncarnationNotStored, ReleaseNotRecorded,
+    };
+
+    const REUSE: &str = "lacks committed records|no acknowledged offset is reused";
+    let on = |kind| Step::Restart(Stop::Clean, kind);
+    [
+        (DisplacementIgnored, vec![on(Kind::Empty), Step::CreateTopic, Step::Write, on(Kind::Former)], REUSE),
+        (FormerDirectoryReportedAsLoss, vec![on(Kind::Empty), on(Kind::Former)], "no loss is reported"),
+        (IncarnationNotStored, vec![on(Kind::OlderCopy)], REUSE),
+        (ReleaseNotRecorded, vec![on(Kind::Empty), Step::Release], "until the release takes effect"),
+    ]
+    .map(|(bug, steps, rule)| (Bug::LogManager(bug), steps, rule))
+}
+
+#[test]
+fn the_enumeration_finds_each_old_rule_for_wrong_directories() {
+    for (bug, steps, rule) in directory_bugs() {
+        // The other cases would only repeat the failure, each at the cost of a trace.
+        let mut cases = directory_sequences::cases(steps.len() - 1);
+        cases.retain(|case| case.replicas == 1 && case.steps.iter().all(|step| steps.contains(step)));
+        let failures = directory_sequences::failures(&cases, Some(bug));
+        let mut found =
+            failures.iter().filter(|(case, _)| case.steps == steps).map(|(_, failure)| &failure.summary);
+        let breaks_rule = |summary: &String| rule.split('|').any(|text| summary.contains(text));
+        assert!(found.clone().any(breaks_rule), "{bug:?} in {steps:?}: {:?}", found.next());
+    }
+}
+
 /// The bugs that need the seeds with a share group.
 fn share_bugs() -> [Bug; 2] {
     use minikafka_coordinator::SeededBug::{ShareConfirmBeforeWrite, ShareWriteNotFenced};
@@ -296,6 +346,7 @@ fn share_bugs() -> [Bug; 2] {
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut listed = share_bugs().to_vec();
     listed.extend(rare_bugs().into_iter().chain(restore_bugs()).map(|(bug, ..)| bug));
+    listed.extend(directory_bugs().map(|(bug, ..)| bug));
     listed.extend(mixed_image_bugs().map(|(bug, _)| bug));
     listed.extend(stalling_bugs().into_iter().chain(transaction_bugs()).map(|(bug, _)| bug));
 

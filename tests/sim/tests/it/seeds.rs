@@ -12,7 +12,7 @@ const RESTORE_SEEDS: u64 = 20;
 /// It is a prime, because the remainders of a seed select its settings.
 const SAMPLE_STEP: u64 = 17;
 
-fn runs_all_seeds() -> bool {
+pub(crate) fn runs_all_seeds() -> bool {
     std::env::var_os("MINIKAFKA_TEST_ALL_SEEDS").is_some()
 }
 

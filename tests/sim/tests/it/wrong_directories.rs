@@ -137,7 +137,7 @@ pub(crate) fn restart_without_volumes() -> Schedule {
         run.heal()?;
         let_time_pass(run)?;
         run.expect("it waits again", |it| it.awaits_directories())?;
-        assert!(run.release(ReleaseScope::AllReplicasNew));
+        assert!(run.release(ReleaseScope::AllDisplaced));
         await_recovery(run, 0)
     })
 }
@@ -149,7 +149,7 @@ fn only_an_unclean_release_goes_on_with_a_replica_that_may_be_behind() {
         start_without(run, &[1, 2])?;
         run.until("the partition waits", |it| it.awaits_directories())?;
 
-        assert!(!run.release(ReleaseScope::AllReplicasNew));
+        assert!(!run.release(ReleaseScope::AllDisplaced));
         run.expect_for(LONG, "it still waits", |it| it.awaits_directories())?;
         assert!(run.release(ReleaseScope::Any));
         await_recovery(run, 5)
@@ -158,16 +158,21 @@ fn only_an_unclean_release_goes_on_with_a_replica_that_may_be_behind() {
 }
 
 #[test]
-fn one_replaced_disk_never_blocks_even_a_partition_without_records() {
+fn one_replaced_disk_never_blocks_if_another_replica_must_have_every_record() {
     for (broker, records) in [(1, 0), (2, 0), (3, 0), (1, 5), (3, 5)] {
-        Schedule::new(THREE_BROKERS, move |run| {
-            run.write(records)?;
-            crash_all(run)?;
-            start_without(run, &[broker])?;
-            run.write(1)
-        })
-        .with_config("min.insync.replicas", "1")
-        .check();
+        let replace_disk = move |stop_all: fn(&mut Run) -> StepResult| {
+            Schedule::new(THREE_BROKERS, move |run| {
+                run.write(records)?;
+                stop_all(run)?;
+                start_without(run, &[broker])?;
+                run.write(1)
+            })
+        };
+        replace_disk(crash_all).check();
+        replace_disk(crash_all).unfinalized().check();
+
+        let stop_cleanly = |run: &mut Run| [3, 2, 1].into_iter().try_for_each(|broker| run.stop(broker));
+        replace_disk(stop_cleanly).with_config("min.insync.replicas", "1").check();
     }
 }
 
@@ -251,8 +256,27 @@ pub(crate) fn outdated_copy_started_twice() -> Schedule {
 }
 
 #[test]
-fn an_interrupted_start_waits_only_briefly_for_followers_that_stay_down() {
-    Schedule::new(THREE_BROKERS, |run| {
+fn an_interrupted_start_does_not_wait_for_followers_that_stay_down() {
+    interrupted_start(|run| {
+        run.until("it leads alone", |it| it.takes_writes(1))?;
+        run.expect("its log was never in doubt", |it| !it.has_seen(Event::DamageFound))
+    })
+    .check();
+}
+
+#[test]
+fn before_the_finalization_an_interrupted_start_waits_briefly() {
+    interrupted_start(|run| {
+        run.until("its log is in doubt", |it| it.damage(1) == Some(Severity::Outdated))?;
+        run.expect("it has said so", |it| it.has_seen(Event::OutdatedDirectoryMarked))?;
+        run.within(LONG, "it leads alone", |it| it.takes_writes(1))
+    })
+    .unfinalized()
+    .check();
+}
+
+fn interrupted_start(steps: fn(&mut Run) -> StepResult) -> Schedule {
+    Schedule::new(THREE_BROKERS, move |run| {
         run.write(5)?;
         [2, 3, 1].into_iter().try_for_each(|broker| run.stop(broker))?;
         let old_epoch = run.state().broker_epoch(1);
@@ -263,17 +287,14 @@ fn an_interrupted_start_waits_only_briefly_for_followers_that_stay_down() {
         run.reconnect();
 
         run.start(1)?;
-        run.until("its log is in doubt", |it| it.damage(1) == Some(Severity::Outdated))?;
-        run.expect("it has said so", |it| it.has_seen(Event::OutdatedDirectoryMarked))?;
-        run.within(LONG, "it leads alone", |it| it.takes_writes(1))
+        steps(run)
     })
     .with_config("min.insync.replicas", "1")
-    .check();
 }
 
 /// The directory has missed a registration and lacks a log, as if the partition had been created while the broker hung.
 #[test]
-fn a_log_that_an_outdated_directory_lacks_waits_only_briefly_too() {
+fn before_the_finalization_a_log_that_an_outdated_directory_lacks_waits_briefly_too() {
     Schedule::new(THREE_BROKERS, |run| {
         run.reassign(&[2, 3])?;
         run.until("it is moved away", |it| it.replicas() == [2, 3])?;
@@ -291,6 +312,7 @@ fn a_log_that_an_outdated_directory_lacks_waits_only_briefly_too() {
         run.within(LONG, "it leads alone", |it| it.takes_writes(1))
     })
     .with_config("min.insync.replicas", "1")
+    .unfinalized()
     .check();
 }
 

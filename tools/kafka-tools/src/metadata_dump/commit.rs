@@ -38,7 +38,7 @@ impl CommitBounds {
             .ok_or("its name is not an offset of 20 digits, so the controller does not use it")?;
 
         // The commit offset is read first. A running controller may replace later entries, but none below it.
-        let commit = read_commit(&OsDisk, directory).map_err(|error| error.to_string())?;
+        let commit = read_commit(&OsDisk::BY_PATH, directory).map_err(|error| error.to_string())?;
         let commit = commit
             .ok_or_else(|| format!("no quorum-checkpoint in {} has a commit offset", directory.display()))?;
         let confirmed_end = confirmed_end(&segment, base, &commit, &Terms::read(log_dir)?)?;
@@ -62,7 +62,7 @@ pub(super) fn is_intact<T>(entry: &Result<T, EntryError>) -> bool {
 /// that matches, ignoring everything from the first mismatch on. Fails if the segment belongs to another
 /// cluster.
 fn confirmed_end(segment: &Path, base: i64, commit: &Commit, terms: &Terms) -> Result<i64, String> {
-    let mut reader = SegmentReader::open(&OsDisk, segment).map_err(|error| error.to_string())?;
+    let mut reader = SegmentReader::open(&OsDisk::BY_PATH, segment).map_err(|error| error.to_string())?;
     let mut confirmed_end = base;
     let mut is_contradicted = false;
     let mut founding = None;
@@ -112,9 +112,9 @@ struct Terms {
 
 impl Terms {
     fn read(log_dir: &Path) -> Result<Terms, String> {
-        let dump = dump_file(&OsDisk, &log_dir.join(LEADER_EPOCH_CHECKPOINT), false);
+        let dump = dump_file(&OsDisk::BY_PATH, &log_dir.join(LEADER_EPOCH_CHECKPOINT), false);
         let snapshots = files_in(log_dir, "checkpoint");
-        let snapshots = snapshots.iter().filter_map(|file| SnapshotFile::read(&OsDisk, file).ok());
+        let snapshots = snapshots.iter().filter_map(|file| SnapshotFile::read(&OsDisk::BY_PATH, file).ok());
         let snapshots = snapshots.map(|snapshot| (snapshot.end.0, snapshot.last_term.0)).collect();
         match dump.map_err(|error| error.to_string())? {
             FileDump::LeaderEpochs { epochs } => Ok(Terms { epochs, snapshots }),

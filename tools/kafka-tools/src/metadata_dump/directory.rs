@@ -61,12 +61,12 @@ impl TopicNames {
         let Some(log_dir) = segment.parent() else { return names };
 
         for file in files_in(log_dir, "checkpoint") {
-            if let Ok(snapshot) = SnapshotFile::read(&OsDisk, &file) {
+            if let Ok(snapshot) = SnapshotFile::read(&OsDisk::BY_PATH, &file) {
                 names.learn(&snapshot.records);
             }
         }
         for file in files_in(log_dir, "log").iter().filter(|file| **file < segment) {
-            let Ok(mut reader) = SegmentReader::open(&OsDisk, file) else { continue };
+            let Ok(mut reader) = SegmentReader::open(&OsDisk::BY_PATH, file) else { continue };
             while let Ok(Some(batch)) = reader.next_batch() {
                 if let Ok(Payload::Command(records)) = decode_entry(&batch.bytes).map(|entry| entry.payload) {
                     names.learn(&records);

@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use minikafka_command::printable;
 use minikafka_metadata::quota::{QuotaEntity, QuotaType, QuotaValue};
 use minikafka_metadata::{
-    BrokerChange, CodecError, ConfigResource, FormerDirectory, Listener, PartitionChange, PartitionState,
-    Record, Recovery, RegisterBroker,
+    BrokerChange, CodecError, ConfigResource, DirectoryVersion, Displacement, FormerDirectory, Listener,
+    PartitionChange, PartitionState, Record, Recovery, RegisterBroker,
 };
 use minikafka_model::acl::Acl;
 use minikafka_model::config::{GroupKey, HIDDEN, SecurityProtocol, redacted};
@@ -215,8 +215,38 @@ fn message(record: &Record, names: &TopicNames) -> Message {
             let data = object().field("brokerId", broker).field("directories", Vec::from_iter(directories));
             ("FORMER_DIRECTORIES_RECORD", 0, data)
         }
+        Record::BrokerDirectory { broker, directory } => {
+            let data = directory_version(object().field("brokerId", broker), directory.version)
+                .field("kind", format!("{:?}", directory.kind))
+                .field("isVerified", directory.is_verified);
+            ("BROKER_DIRECTORY_RECORD", 0, data)
+        }
+        Record::Displacement { at, displacement: state } => {
+            ("DISPLACEMENT_RECORD", 0, displacement(*at, state, names))
+        }
     };
     Message { name, version, data }
+}
+
+fn directory_version(data: Object, version: DirectoryVersion) -> Object {
+    data.field("directoryId", version.id.to_string())
+        .field("incarnationId", version.incarnation.map(|id| id.to_string()))
+}
+
+fn displacement(id: TopicPartition, displacement: &Displacement, names: &TopicNames) -> Object {
+    let Displacement { replicas, release, final_log_end } = displacement;
+    let replicas = replicas
+        .iter()
+        .map(|replica| directory_version(object().field("brokerId", replica.broker), replica.left_in));
+    object()
+        .field("partitionId", id.partition)
+        .field("topicId", id.topic.to_string())
+        .field("topicName", names.get(id.topic))
+        .field("displacedReplicas", Vec::from_iter(replicas))
+        .field("releasedInLeaderEpoch", release.as_ref().map(|release| release.leader_epoch))
+        .field("notRejoined", release.as_ref().map(|release| &release.not_rejoined))
+        .field("finalLogEndEpoch", final_log_end.and_then(|end| end.last_epoch))
+        .field("finalLogEndOffset", final_log_end.map(|end| end.offset))
 }
 
 fn register_broker(registration: &RegisterBroker) -> Object {
@@ -290,6 +320,8 @@ fn partition(id: TopicPartition, state: &PartitionState, names: &TopicNames) -> 
         removing,
         elr,
         last_known_elr,
+        // It has a record of its own.
+        displacement: _,
     } = state;
     let unrecovered = (*recovery != Recovery::Recovered).then_some(recovery_state(*recovery));
 

@@ -41,7 +41,7 @@ enum Evidence {
 /// majority of its batches decides.
 pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
     let resolved = resolve(file);
-    let mut reader = SegmentReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
+    let mut reader = SegmentReader::open(&OsDisk::BY_PATH, resolved.as_deref().unwrap_or(file))?;
     if resolved.is_some() || is_in_metadata_log(file) {
         return Ok(true);
     }
@@ -55,7 +55,7 @@ pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
 /// Returns an error if the file cannot be read, or is part of a metadata log that Apache Kafka wrote.
 pub fn holds_metadata(file: &Path) -> Result<bool, DumpError> {
     let resolved = resolve(file);
-    let mut reader = SalvageReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
+    let mut reader = SalvageReader::open(&OsDisk::BY_PATH, resolved.as_deref().unwrap_or(file))?;
     if resolved.is_some() || is_in_metadata_log(file) {
         return Ok(true);
     }

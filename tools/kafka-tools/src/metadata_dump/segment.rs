@@ -44,7 +44,7 @@ impl MetadataSegment {
 
         let committed = CommitBounds::of(file);
         Ok(Some(MetadataSegment {
-            reader: SegmentReader::open(&OsDisk, file)?,
+            reader: SegmentReader::open(&OsDisk::BY_PATH, file)?,
             names: TopicNames::before(file),
             committed,
             next_offset: file.file_stem().and_then(|stem| stem.to_str()?.parse().ok()),

@@ -32,12 +32,12 @@ impl SnapshotDump {
             return Err(DumpError::Missing { path: path.to_owned() });
         }
         if let Some(log_dir) = resolve(path).as_deref().and_then(Path::parent)
-            && is_kafka_metadata(&OsDisk, log_dir)?
+            && is_kafka_metadata(&OsDisk::BY_PATH, log_dir)?
         {
             return Err(DumpError::KafkaMetadataLog { path: path.to_owned() });
         }
 
-        let file = SnapshotFile::read(&OsDisk, path).map_err(|error| {
+        let file = SnapshotFile::read(&OsDisk::BY_PATH, path).map_err(|error| {
             // Leave out the path, because `DumpError::Bad` already prints it.
             let why = match error {
                 MetadataLogError::File { source, .. } => source.to_string(),

@@ -188,6 +188,7 @@ impl World {
             is_forced: false,
             forced_over: Vec::new(),
             last_ran: None,
+            stored_incarnations: None,
         }
     }
 
@@ -211,6 +212,7 @@ impl World {
             probed_after: if self.stalled.contains(&broker) { None } else { probe_request },
             ignores_case: self.ignoring_case.contains(&broker),
             max_level: MAX_LEVEL,
+            final_log_ends: Vec::new(),
         }
     }
 

@@ -258,6 +258,7 @@ impl World {
                 partition_epoch: line.number("partition-epoch").map_or(partition_epoch, PartitionEpoch),
                 isr,
                 recovering: line.has("recovering"),
+                releases: false,
             }],
         }))
     }

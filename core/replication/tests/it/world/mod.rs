@@ -231,7 +231,7 @@ impl World {
             position: fetch.position,
             last_epoch: fetch.last_epoch,
             set_aside: fetch.set_aside,
-            is_new: fetch.is_new,
+            is_displaced: fetch.is_displaced,
             acknowledged: Some(fetch.position),
             log_start: fetch.log_start,
             cannot_append: fetch.cannot_append,
@@ -416,6 +416,7 @@ fn metadata(
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: PartitionEpoch(partition_epoch),
         recovery: Recovery::Recovered,
+        displacement: minikafka_metadata::Displacement::default(),
     }
 }
 

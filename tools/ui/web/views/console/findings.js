@@ -19,13 +19,12 @@ import { commandLine, icon, nodeText, original, withCode } from "../widgets.js";
  * @property {string | null} group
  * @property {string | null} topic
  * @property {number | null} partition
- * @property {number | null} [incident] An index of `incidents`. A node before 0.7.0 has none.
+ * @property {number | null} incident An index of `incidents`.
  * @property {{summary: string, seen?: string, effect?: string, fix: string}} zh
  */
 /**
  * @typedef {{cause: string, effects: string[], settings: string[], fix: string}} Story
- * @typedef {Story & {command: string | null, zh?: Story}} Incident
- *   A fault and all that follows from it. A node of 0.7.0 has no `zh`.
+ * @typedef {Story & {command: string | null, zh: Story}} Incident A fault and all that follows from it.
  */
 /**
  * @typedef {object} Diagnosis The response of `/v1/explain`.
