@@ -54,7 +54,10 @@ def failing_calls(node: Node, path: Path | list[Path] | None, calls: str, fault:
     """Injects one of strace's faults into the node's system calls on these files or all. Yields their log."""
     node.cluster.allow_fault()
     trace = node.cluster.data / f"calls-{node.id}"
-    with injected_calls(node.pid, path, calls, fault, trace):
+    # A node names its files relative to its directory, and strace compares names as they are.
+    paths = path if isinstance(path, list) else [path] if path else []
+    inside = [it.relative_to(node.data) for it in paths if it.is_relative_to(node.data)]
+    with injected_calls(node.pid, paths + inside, calls, fault, trace):
         yield trace
 
 
@@ -66,7 +69,7 @@ def injected_calls(
     flags = f"-f -e trace={calls} -e inject={calls}:{fault} -p {pid}".split()
     paths = path if isinstance(path, list) else [path]
     with subprocess.Popen(
-        ["strace", *flags, "-o", trace, *(f"-P{it}" for it in paths if it)],
+        ["strace", *flags, "--quiet=path-resolution", "-o", trace, *(f"-P{it}" for it in paths if it)],
         stderr=subprocess.PIPE,
         text=True,
     ) as strace:

@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, Producer
 from runner import minikafka
 
 FEATURE = "minikafka.version"
-HIGHEST = 3
+HIGHEST = 4
 
 
 def level(c):

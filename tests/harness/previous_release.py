@@ -30,7 +30,7 @@ class Release:
         return pathlib.Path(os.environ.get(VARIABLE) or cached).absolute()
 
 
-PREVIOUS = Release("0.7.0", "92b8699")
+PREVIOUS = Release("0.8.0", "e4110f5")
 
 
 def build(sources: pathlib.Path) -> None:

@@ -146,8 +146,7 @@ STALLED(int, fdatasync, (int file), (file), await_file(file))
 STALLED(int, mkdir, (const char *path, mode_t mode), (path, mode), await_path(path))
 STALLED(int, rename, (const char *from, const char *to), (from, to), await_path(to))
 STALLED(int, unlink, (const char *path), (path), await_path(path))
-STALLED(int, unlinkat, (int directory, const char *path, int flags), (directory, path, flags),
-        (await_file(directory), await_path(path)))
+STALLED(int, unlinkat, (int directory, const char *path, int flags), (directory, path, flags), await_path(path))
 
 int open64(const char *path, int flags, ...) {
     va_list rest;
@@ -160,36 +159,67 @@ int open64(const char *path, int flags, ...) {
     return NEXT(open64)(path, flags, mode);
 }
 
-// minikafka appends several batches with a pwritev that bypasses libc. The kernel turns that call into a signal,
-// and this handler makes the equivalent pwritev2.
-static void on_pwritev(int number, siginfo_t *info, void *context) {
-    (void)number, (void)info;
+static void await_entry(int directory, const char *name) {
+    if (!state->is_stalled) return;
+
+    char link[32], path[2 * PATH_MAX] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", directory);
+    ssize_t length = readlink(link, path, PATH_MAX - 1);
+    if (length <= 0) return;
+    snprintf(path + length, PATH_MAX, "/%s", name);
+    await_path(path);
+}
+
+// minikafka bypasses libc for pwritev, and for the calls that name a file relative to its directory. The kernel turns
+// those into a signal. This handler then repeats the call with PASS as its unused sixth argument.
+enum { PASS = 0x6d6b6661 };
+
+static void on_system_call(int number, siginfo_t *info, void *context) {
+    (void)number;
     mcontext_t *registers = &((ucontext_t *)context)->uc_mcontext;
 #if defined(__x86_64__)
     greg_t *all = registers->gregs, *result = &all[REG_RAX];
-    long file = all[REG_RDI], parts = all[REG_RSI], count = all[REG_RDX], at = all[REG_R10];
+    long arguments[] = {all[REG_RDI], all[REG_RSI], all[REG_RDX], all[REG_R10], all[REG_R8]};
 #elif defined(__aarch64__)
     unsigned long long *all = registers->regs, *result = &all[0];
-    long file = all[0], parts = all[1], count = all[2], at = all[3];
+    long arguments[] = {all[0], all[1], all[2], all[3], all[4]};
 #else
 #error "name the registers that hold the arguments of a system call on this architecture"
 #endif
     int interrupted_errno = errno;
-    await_file(file);
-    long written = syscall(SYS_pwritev2, file, parts, count, at, 0L, 0L);
-    *result = written < 0 ? -errno : written;
+    if (info->si_syscall == SYS_pwritev)
+        await_file(arguments[0]);
+    else
+        await_entry(arguments[0], (const char *)arguments[1]);
+    long returned =
+        syscall(info->si_syscall, arguments[0], arguments[1], arguments[2], arguments[3], arguments[4], (long)PASS);
+    *result = returned < 0 ? -errno : returned;
     errno = interrupted_errno;
 }
 
-static int trap_pwritev(void) {
+#define LOAD(field) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, field))
+#define SKIP_IF(test, value, if_true, if_false) BPF_JUMP(BPF_JMP | test | BPF_K, value, if_true, if_false)
+
+static int trap_system_calls(void) {
     struct sock_filter rules[] = {
-        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_pwritev, 0, 1),
+        LOAD(args[5]),
+        SKIP_IF(BPF_JEQ, PASS, 12, 0),
+        LOAD(nr),
+        SKIP_IF(BPF_JEQ, SYS_pwritev, 9, 0),
+        SKIP_IF(BPF_JEQ, SYS_mkdirat, 6, 0),
+        SKIP_IF(BPF_JEQ, SYS_renameat, 5, 0),
+        SKIP_IF(BPF_JEQ, SYS_renameat2, 4, 0),
+        SKIP_IF(BPF_JEQ, SYS_unlinkat, 3, 0),
+        SKIP_IF(BPF_JEQ, SYS_openat, 0, 5),
+        LOAD(args[2]),
+        SKIP_IF(BPF_JSET, O_CREAT, 0, 3),
+        LOAD(args[0]),
+        SKIP_IF(BPF_JEQ, (uint32_t)AT_FDCWD, 1, 0),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRAP),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     };
     struct sock_fprog filter = {sizeof rules / sizeof *rules, rules};
-    struct sigaction action = {.sa_sigaction = on_pwritev, .sa_flags = SA_SIGINFO};
+    struct sigaction action = {.sa_sigaction = on_system_call, .sa_flags = SA_SIGINFO};
     return sigaction(SIGSYS, &action, NULL) || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) ||
            prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter);
 }
@@ -197,8 +227,8 @@ static int trap_pwritev(void) {
 __attribute__((constructor)) static void start(void) {
     int file = open(STATE_FILE, O_RDONLY);
     void *shared = mmap(NULL, sizeof *state, PROT_READ, MAP_SHARED, file, 0);
-    if (shared == MAP_FAILED || trap_pwritev()) {
-        perror("shared_machine.c cannot map " STATE_FILE " or intercept pwritev");
+    if (shared == MAP_FAILED || trap_system_calls()) {
+        perror("shared_machine.c cannot map " STATE_FILE " or intercept system calls");
         _exit(1);
     }
     close(file);

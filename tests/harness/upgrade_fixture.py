@@ -15,7 +15,7 @@ The archives in tests/upgrade hold:
 - `release-0.3.0-combined-…`: The same on three combined nodes. All others have separate controllers.
 - `release-0.4.0-…` to `release-0.6.0-…`: The same at feature level 2, with a replica that is being moved and a
   broker whose directory was replaced.
-- `release-0.7.0-…`: The same at feature level 3.
+- `release-0.7.0-…`, `release-0.8.0-…`: The same at feature level 3.
 - `dynamic-voters.tar.gz`: Two killed controllers whose snapshot and log hold added and removed voters, and
   their broker.
 - `empty-batches.tar.gz`, `oversized-config.tar.gz`: Compacted logs with empty batches; metadata with a config

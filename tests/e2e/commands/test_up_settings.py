@@ -119,6 +119,6 @@ def test_a_remembered_setting_keeps_the_feature_level(here):
     unpack(here, "0.6.0")
     here.up("-X minikafka.auto.finalize.enable=false")
     assert "takes the highest level" not in here.up().stderr
-    assert not json.loads((here.data / "minikafka-up.json").read_text()).get("has_whole_elr")
+    assert not json.loads((here.data / "minikafka-up.json").read_text()).get("level")
     [feature] = [it for it in here.run("features").stdout.splitlines() if "minikafka.version" in it]
     assert feature.split()[1] == "2", feature

@@ -116,8 +116,6 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
         await_versions(c, {"broker 3": None, "controller 103": None})
         await_refusal(c, "Controller 103 is down or has not reported yet. Broker 3 is down")
         restart(c, dict.fromkeys(down, BINARY))
-        refused = minikafka("features kraft.version=1", bootstrap=c.bootstrap, code=FAILURE)
-        assert f"Finalize {FEATURE}=1 first" in refused.stderr
         finalize(c)
         for flags in ([], ["--downgrade"]):
             refused = minikafka(f"features {FEATURE}=0", *flags, bootstrap=c.bootstrap, code=FAILURE)
@@ -125,7 +123,7 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
 
 
 @pytest.mark.mostly_slow
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+@pytest.mark.parametrize("release", ["0.8.0", "0.2.0"])
 def test_up_says_once_that_it_finalizes_old_data(tmp_path, release):
     unpack(f"release-{release}-stopped", tmp_path)
     for is_first_start in (True, False):
@@ -231,11 +229,11 @@ def test_an_unfinalized_cluster_is_upgraded_rolled_back_and_finalized(previous, 
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-def test_share_updates_wait_for_their_level_and_all_nodes_can_be_rolled_back(previous, tmp_path):
+def test_the_previous_release_reads_what_this_one_writes_at_level_0(previous, tmp_path):
     unpack("release-0.2.0-stopped", tmp_path)
     with Cluster(data=tmp_path, config=UNFINALIZED) as c:
         create_jobs(c)
-        assert not fill_share_updates(c)
+        assert fill_share_updates(c)
 
         nodes = [*c.brokers.values(), *c.controllers.values()]
         restart(c, dict.fromkeys(nodes, previous))

@@ -36,10 +36,11 @@ RELEASES = {
     "release-0.5.0": 9,
     "release-0.6.0": 10,
     "release-0.7.0": 11,
+    "release-0.8.0": 12,
 }
-ARCHIVES = {f"format-{version}": version for version in range(1, 13)} | RELEASES
+ARCHIVES = {f"format-{version}": version for version in range(1, 14)} | RELEASES
 # The oldest and the newest data. The other archives are slow tests.
-IN_THE_GATE = {"format-1-killed", "format-12-killed", "release-0.7.0-killed"}
+IN_THE_GATE = {"format-1-killed", "format-13-killed", "release-0.8.0-killed"}
 
 
 def archives(names):
@@ -56,7 +57,7 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
     identities = {path: path.read_text() for path in tmp_path.rglob("meta.properties")}
     assert len(identities) == (3 if "combined" in name else 6)
-    has_superseded_logs = any(tmp_path.rglob("minikafka-superseded-logs"))
+    has_superseded_logs = version >= 9 and name not in RELEASES
     has_new_logs = any(tmp_path.rglob("minikafka-new-logs"))
     # The second start opens what this build made of the old files.
     for added in ([b"first"], [b"first", b"second"]):

@@ -1,7 +1,9 @@
 """A partition with one replica waits for its previous directory, as replicated partitions do."""
 
+import shutil
+
 import pytest
-from clients import produce_all, read_all, reassign
+from clients import ask, elect, produce_all, read_all, reassign
 from cluster import LAB, Cluster
 from damaged_logs import blocked, start, write
 from deployment import mount, unmount
@@ -49,6 +51,85 @@ def test_it_waits_until_its_volume_returns_or_it_is_released():
         start(broker)
         assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
         assert read_all(c.bootstrap, "t") == list(enumerate([*VALUES, b"new"]))
+
+
+def switch(broker, disk=None):
+    """Restarts the broker on another directory, or an empty one. Returns the one that it has left."""
+    broker.stop()
+    left = broker.data.rename(broker.data.with_suffix(f".{broker.pid}"))
+    broker.data.mkdir()
+    if disk:
+        mount(broker, disk)
+    start(broker)
+    return left
+
+
+def assert_waits(c, topic):
+    blocked(c, topic, 1)
+    assert write(c.brokers[1], topic)[0] == ErrorCode.KAFKA_STORAGE_ERROR
+    minikafka("wait healthy --timeout 1s", bootstrap=c.bootstrap, code=5)
+
+
+def test_a_topic_of_a_new_directory_waits_when_the_former_one_returns():
+    with Cluster(*ONE_BROKER, timers=LAB) as c:
+        broker = c.brokers[1]
+        volume = start_without_volume(c)
+        minikafka("topic create newer", bootstrap=c.bootstrap)
+        assert not any(error for _, error, _ in produce_all(c.bootstrap, "newer", VALUES))
+
+        below_mount_point = switch(broker, volume)
+        assert_waits(c, "newer")
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
+
+        switch(broker, below_mount_point)
+        assert_waits(c, "t")
+        assert produce_all(c.bootstrap, "newer", [b"new"]) == [(b"new", None, len(VALUES))]
+
+
+def test_an_older_copy_waits_until_the_current_directory_returns():
+    with Cluster(*ONE_BROKER, timers=LAB) as c:
+        broker = c.brokers[1]
+        c.create("t", [[1]])
+        broker.stop()
+        copy = shutil.copytree(broker.data, c.data / "copy")
+        start(broker)
+        assert not any(error for _, error, _ in produce_all(c.bootstrap, "t", VALUES))
+
+        current = switch(broker, copy)
+        assert_waits(c, "t")
+        switch(broker, current)
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
+
+
+def test_a_recovery_without_a_release_reports_no_loss_and_no_crash():
+    with Cluster(*ONE_BROKER, timers=LAB) as c:
+        volume = start_without_volume(c)
+        blocked(c, "t", 1)
+        switch(c.brokers[1], volume)
+        minikafka("wait healthy", bootstrap=c.bootstrap)
+
+        assert read_all(c.bootstrap, "t") == list(enumerate(VALUES))
+        explained = minikafka("explain t", bootstrap=c.bootstrap).stdout
+        assert "lost" not in explained and "crash" not in explained, explained
+        assert "may be lost" not in c.brokers[1].log()
+
+
+def test_an_unclean_election_releases_it_only_by_name():
+    with Cluster(*ONE_BROKER, timers=LAB) as c:
+        broker = c.brokers[1]
+        start_without_volume(c)
+        blocked(c, "t", 1)
+
+        for_all = ask(
+            broker, "ElectLeaders", 2, {"ElectionType": 1, "TopicPartitions": None, "TimeoutMs": 10000}
+        )
+        [topic] = [it for it in for_all["ReplicaElectionResults"] if it["PartitionResult"]]
+        assert topic["Topic"] == "t"
+        assert topic["PartitionResult"][0]["ErrorCode"] == ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
+        assert_waits(c, "t")
+
+        assert elect(broker, "t", unclean=True) == 0
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, 0)]
 
 
 def test_a_broker_without_a_lasting_disk_goes_on_if_unclean_elections_are_allowed():

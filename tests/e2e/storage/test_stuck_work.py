@@ -6,11 +6,12 @@ import re
 
 import barrier
 import pytest
-from clients import TOPIC, Raw, ask, codec, configure
-from cluster import Cluster
+from clients import TOPIC, Raw, ask, codec, configure, produce_all, read_all
+from cluster import LAB, Cluster
 from config_support import now
 from disk_faults import WRITES, failing_calls
 from isolation import require
+from runner import minikafka
 from stalled_writes import Pipeline
 from waiting import wait
 
@@ -187,3 +188,70 @@ def test_expensive_requests():
             stack.enter_context(Pipeline(c)).connection.send(*describe_producers("hung"))
         for _ in range(10):
             assert ask(broker, *describe_producers("other"))["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
+
+
+def test_retention_passes_over_a_hung_rename():
+    with cluster(1) as c:
+        broker = c.brokers[1]
+        write(c, "hung")
+        write(c, "other")
+        with failing_calls(broker, files(broker), "rename,renameat,renameat2", FOREVER) as trace:
+            assert configure(broker, TOPIC, "hung", retention_ms=1)[0] == 0
+            await_calls(trace, 1)
+            assert configure(broker, TOPIC, "other", retention_ms=1)[0] == 0
+            wait("the segment is gone", lambda: not list(broker.data.glob(f"other-0/{0:020}.log*")))
+
+
+@pytest.mark.slow
+def test_compaction_passes_over_a_hung_file():
+    require("strace")
+    compacted = {"cleanup_policy": "compact", "segment_ms": 1, "min_cleanable_dirty_ratio": 0}
+    with Cluster("--controllers=1", "--brokers=1", timers=LAB, config={"log.cleaner.backoff.ms": 100}) as c:
+        broker = c.brokers[1]
+
+        def overwrite(topic):
+            for value in (b"a", b"b", b"c"):
+                assert not produce_all(c.bootstrap, topic, [value], key=b"k")[0][1]
+
+        c.create("hung", [[1]], **compacted)
+        c.create("other", [[1]], **compacted)
+        with failing_calls(broker, files(broker, "cleaned.tmp"), "openat", FOREVER) as trace:
+            overwrite("hung")
+            await_calls(trace, 1)
+            overwrite("other")
+            wait("the other log is compacted", lambda: read_all(c.bootstrap, "other")[0][0] > 0)
+
+
+def create_large_topic(c, replicas):
+    """Starts to create 1,000 partitions on these brokers."""
+    assignments = [{"PartitionIndex": it, "BrokerIds": replicas} for it in range(1000)]
+    topic = {"Name": "large", "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": assignments}
+    created = ask(c.brokers[1], "CreateTopics", 7, {"Topics": [topic | {"Configs": []}], "timeoutMs": 30_000})
+    assert not created["Topics"][0]["ErrorCode"]
+
+
+def count_large_logs(broker):
+    return len(list(broker.data.glob("large-*/partition.metadata")))
+
+
+@pytest.mark.slow
+def test_wait_healthy_waits_for_the_logs_of_created_topics():
+    with cluster(1, replicas=(1, 2)) as c:
+        slow = c.brokers[2]
+        with failing_calls(slow, None, "mkdir,mkdirat", "delay_enter=20ms"):
+            create_large_topic(c, [1, 2])
+            minikafka("wait healthy --timeout 120s", bootstrap=c.bootstrap)
+            assert count_large_logs(slow) == 1000
+
+
+@pytest.mark.slow
+def test_a_failover_does_not_wait_for_the_logs_of_a_large_topic():
+    with cluster(1, replicas=(1, 2), min_insync_replicas=1) as c:
+        slow = c.brokers[2]
+        with failing_calls(slow, None, "mkdir,mkdirat", "delay_enter=100ms") as trace:
+            create_large_topic(c, [2])
+            await_calls(trace, 1)
+            c.brokers[1].stop()
+            wait("broker 2 takes a write", lambda: write(c, "other", at=2) is None)
+            assert count_large_logs(slow) < 1000
+        wait("it creates the others", lambda: count_large_logs(slow) == 1000)

@@ -184,11 +184,17 @@ def test_an_outdated_copy_of_the_last_leader_hands_over(c):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("has_joined", "restart"),
-    [(False, None), (True, None), (True, "stop"), (True, "kill")],
-    ids=["new", "in-sync", "stopped-again", "killed"],
+    ("has_joined", "ending", "restart"),
+    [
+        (False, "kill", None),
+        (True, "stop", None),
+        (True, "kill", None),
+        (True, "stop", "stop"),
+        (True, "stop", "kill"),
+    ],
+    ids=["new", "in-sync", "killed-in-sync", "stopped-again", "killed"],
 )
-def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined, restart):
+def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined, ending, restart):
     older = shutil.copytree(c.brokers[1].data / "t-0", c.data / "older")
     produce(c, "t", VALUES[100:])
     barrier.await_replicas(c, in_sync=True)
@@ -208,7 +214,7 @@ def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined,
     if has_joined:
         barrier.await_replicas(c, in_sync=True)
         wait("its mark is gone", lambda: not (follower.data / "minikafka-new-logs").exists())
-        follower.stop()
+        getattr(follower, ending)()
     else:
         wait("the partition goes on", lambda: len(c.partition("t", at=leader.id)["isr"]) == 2)
     others = [it for it in c.brokers.values() if it is not follower] if restart else []
