@@ -131,7 +131,7 @@ impl Node {
         listeners.insert("CONTROLLER".to_owned(), self.controller.addresses().listener.to_string());
         let http = http.map(|it| it.address.to_string());
         let file = ReadyFile { role: "node".to_owned(), id, pid: std::process::id(), listeners, http };
-        file.write(path).map_err(|error| error.to_string())
+        file.write(self.broker.disk(), path).map_err(|error| error.to_string())
     }
 
     /// Serves until shutdown. Returns the error if the broker or the controller fails first.

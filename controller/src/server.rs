@@ -175,7 +175,7 @@ impl Controller {
         let http = start_http(settings, &handler, &shared, &stop_http).inspect_err(stop_listening)?;
         let addresses =
             ControllerAddresses { listener: network.address, http: http.as_ref().map(|http| http.address) };
-        write_ready_file(settings, &addresses).inspect_err(stop_listening)?;
+        write_ready_file(&disk, settings, &addresses).inspect_err(stop_listening)?;
 
         // The Raft thread, which writes to the directory, starts last. A failure in any earlier step releases
         // the directory's lock, and no thread may be writing after that.
@@ -607,6 +607,7 @@ fn start_http(
 
 /// Writes the bound addresses to `minikafka.ready.file`, if that is set.
 fn write_ready_file(
+    disk: &OsDisk,
     settings: &ControllerSettings,
     addresses: &ControllerAddresses,
 ) -> Result<(), StartError> {
@@ -618,5 +619,5 @@ fn write_ready_file(
         listeners: [("CONTROLLER".to_owned(), addresses.listener.to_string())].into(),
         http: addresses.http.map(|address| address.to_string()),
     };
-    file.write(path).map_err(|error| StartError::Bind(error.to_string()))
+    file.write(disk, path).map_err(|error| StartError::Bind(error.to_string()))
 }

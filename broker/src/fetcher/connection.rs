@@ -122,8 +122,8 @@ impl LeaderConnection {
         first_request: impl FnOnce() -> Option<SessionRequest>,
     ) -> Result<LeaderConnection, StreamEnd> {
         let settings = &fetcher.context.settings;
-        let target = fetcher.context.target(fetcher.source)?.ok_or(StreamEnd::Unknown(fetcher.source.0))?;
-        let address = &target.address;
+        let target =
+            fetcher.context.target(fetcher.source).transpose().ok_or(StreamEnd::Unknown(fetcher.source.0))?;
         let hello = introduce(fetcher)?;
 
         // Opening the stream sends the first request, so it is recorded and delayed like any other.
@@ -135,6 +135,9 @@ impl LeaderConnection {
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         }
 
+        // This fails only now, so that `explain` sees a fetcher that waits, and names the reason.
+        let target = target?;
+        let address = &target.address;
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::clone(&fetcher.traffic.received);
         let http2 = FetchCall::settings(

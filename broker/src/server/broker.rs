@@ -227,7 +227,7 @@ impl Broker {
         self.http =
             start_http(&self.settings, access, Arc::clone(&self.http_handler), &self.stop_background)?;
         self.addresses.http = self.http.as_ref().map(|http| http.address);
-        write_ready_file(&self.settings, &self.addresses)
+        write_ready_file(&self.disk, &self.settings, &self.addresses)
     }
 
     /// Returns the bound addresses.
@@ -293,6 +293,11 @@ impl Broker {
                 )
             }
         }
+    }
+
+    /// The log directory, as it was locked.
+    pub fn disk(&self) -> &OsDisk {
+        &self.disk
     }
 
     /// Waits until `log.dirs` names another directory than the one that the broker uses. It should then shut down.
@@ -418,7 +423,11 @@ fn start_http(
 }
 
 /// Writes the process id and the bound addresses to the ready file, if one is configured.
-fn write_ready_file(settings: &BrokerSettings, addresses: &BrokerAddresses) -> Result<(), StartError> {
+fn write_ready_file(
+    disk: &OsDisk,
+    settings: &BrokerSettings,
+    addresses: &BrokerAddresses,
+) -> Result<(), StartError> {
     let Some(path) = &settings.ready_file else { return Ok(()) };
     let listeners = addresses.listeners.iter().map(|(name, at)| (name.clone(), at.to_string())).collect();
     let file = ReadyFile {
@@ -428,5 +437,5 @@ fn write_ready_file(settings: &BrokerSettings, addresses: &BrokerAddresses) -> R
         listeners,
         http: addresses.http.map(|at| at.to_string()),
     };
-    Ok(file.write(path)?)
+    Ok(file.write(disk, path)?)
 }

@@ -44,7 +44,7 @@ pub(crate) enum Election {
     Preferred,
     /// Elect any live replica if there is no leader; records that it lacks are lost
     Unclean,
-    /// Go on without the earlier records where every replica is on a new data directory
+    /// Go on with what is there where every replica has its newest log in another data directory
     Empty,
 }
 

@@ -13,8 +13,9 @@ use minikafka_kafka_tools::metadata_dump::{MetadataSegment, RecordLine, holds_me
 use minikafka_kafka_tools::{RecordText, batch_text, dump_segment};
 use minikafka_metadata::quota::{EntityName, QuotaEntity, QuotaType, QuotaValue};
 use minikafka_metadata::{
-    BrokerChange, CodecError, ConfigResource, FormerDirectory, Image, Listener, PartitionChange,
-    PartitionState, Position, Record, RegisterBroker, decode_each, encode_records, encode_snapshot,
+    BrokerChange, BrokerDirectory, CodecError, ConfigResource, DirectoryKind, DirectoryVersion,
+    DisplacedReplica, Displacement, FormerDirectory, Image, Listener, PartitionChange, PartitionState,
+    Position, Record, RegisterBroker, decode_each, encode_records, encode_snapshot,
 };
 use minikafka_model::acl::{Acl, Operation, ResourceType};
 use minikafka_model::batch::{BatchBuilder, CompressionType};
@@ -248,6 +249,7 @@ fn every_kind() -> Vec<Record> {
     let jaas =
         format!("org.apache.kafka.common.security.plain.PlainLoginModule required password=\"{PASSWORD}\";");
     let directories = vec![FormerDirectory { id: DirectoryId(Uuid(7)), was_duplicate: true }];
+    let version = DirectoryVersion { id: DirectoryId(Uuid(5)), incarnation: Some(IncarnationId(Uuid(6))) };
     let ours = [
         config(ConfigResource::ClusterDefault, "listener.name.a.plain.sasl.jaas.config", &jaas),
         config(ConfigResource::ClusterDefault, "group/billing/unknown.key", PASSWORD),
@@ -255,6 +257,17 @@ fn every_kind() -> Vec<Record> {
         config(ConfigResource::ClusterDefault, "group/a/b/consumer.session.timeout.ms", "50000"),
         Record::Founding(Founding::new(Uuid(7), WallMs(5))),
         Record::FormerDirectories { broker: BrokerId(3), directories },
+        Record::BrokerDirectory {
+            broker: BrokerId(3),
+            directory: BrokerDirectory { version, kind: DirectoryKind::Former, is_verified: true },
+        },
+        Record::Displacement {
+            at: TopicPartition { topic: TopicId(Uuid(9)), partition: PartitionIndex(0) },
+            displacement: Displacement {
+                replicas: vec![DisplacedReplica { broker: BrokerId(3), left_in: version }],
+                ..Displacement::default()
+            },
+        },
     ];
     kafkas_records().into_iter().chain(ours).collect()
 }
@@ -350,7 +363,9 @@ fn every_kind_of_record_is_printed_under_its_name() {
         items[1],
         json!({"type": "LEADER_CHANGE", "version": 0, "data": {"version": 0, "leaderEpoch": 2}})
     );
-    let [.., unnamed, group, founding, former] = &items[..] else { panic!("too few records") };
+    let [.., unnamed, group, founding, former, _directory, _displacement] = &items[..] else {
+        panic!("too few records")
+    };
     assert!(unnamed["data"]["resourceName"].is_null() && unnamed["data"]["topicId"] == Uuid(9).to_string());
     let key = "consumer.session.timeout.ms";
     assert_eq!(

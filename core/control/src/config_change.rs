@@ -215,13 +215,15 @@ impl Draft<'_> {
             self.put(Record::Config { resource: target, key, value });
         }
 
-        if min_isr_changed && self.image.elr_enabled() {
-            match target {
-                ConfigResource::Topic(id) => self.clear_elr(Some(id)),
-                ConfigResource::ClusterDefault => self.clear_elr(None),
-                ConfigResource::Broker(_) => {}
-            }
+        let topic = match target {
+            ConfigResource::Topic(id) if min_isr_changed => Some(id),
+            ConfigResource::ClusterDefault if min_isr_changed => None,
+            ConfigResource::Topic(_) | ConfigResource::ClusterDefault | ConfigResource::Broker(_) => return,
+        };
+        if self.image.elr_enabled() {
+            self.clear_elr(topic);
         }
+        self.outdate_complete_followers(topic);
     }
 
     /// Clears the eligible leader replicas (ELR) of one topic, or of all for `None`. A partition without a

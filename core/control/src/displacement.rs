@@ -12,11 +12,13 @@
 //! A replica that is created on the new directory is not displaced, until the broker leaves that one.
 //! `displaced.rs` in `minikafka_replication` has the rule for when a partition waits.
 
+use std::sync::Arc;
+
 use minikafka_metadata::{
     BrokerDirectory, DirectoryKind, DirectoryVersion, DisplacedReplica, Displacement, FinalLogEnd,
     MetadataLoss, PartitionChange, PartitionRelease, PartitionState, Record, Recovery,
 };
-use minikafka_model::{BrokerId, TopicPartition};
+use minikafka_model::{BrokerId, TopicId, TopicPartition};
 
 use crate::command::RegisterBroker;
 use crate::draft::Draft;
@@ -63,6 +65,16 @@ impl Draft<'_> {
             return;
         }
         let broker = request.broker;
+        // A partition may have begun to wait before the cluster was finalized. The broker's last directory is then
+        // not the one with its newest log, so the broker goes by its own files until the wait is over.
+        let may_wait = |state: &PartitionState| {
+            state.recovery == Recovery::Recovering && state.replicas.contains(&broker)
+        };
+        if self.image.directory(broker).is_none() && self.image.partitions().any(|(_, state)| may_wait(state))
+        {
+            return;
+        }
+
         let left = self.last_directory(broker).filter(|last| !request.continues(*last));
         self.put(Record::BrokerDirectory { broker, directory: self.describe_directory(request, left) });
 
@@ -136,22 +148,49 @@ impl Draft<'_> {
 
         let mut displacement = before.displacement.clone();
         displacement.forget(|id| has_joined(id) || !after.replicas.contains(&id));
-        if after.leader.is_some_and(|leader| !displacement.contains(leader)) {
+        if before.leader.is_some_and(|leader| !displacement.contains(leader)) {
             displacement.final_log_end = None;
+        }
+
+        if after.isr.len() >= self.min_isr(at) {
+            displacement.complete_followers.clear();
+        } else if self.image.tracks_directories() {
+            let is_complete = |id: &BrokerId| {
+                !after.isr.contains(id) && !after.leads_next(*id) && after.replicas.contains(id)
+            };
+            let left = before.isr.iter().copied().filter(is_complete);
+            let left = Vec::from_iter(left.filter(|id| !displacement.contains(*id)));
+            displacement.complete_followers.retain(|id| !left.contains(id));
+            displacement.complete_followers.extend(left);
         }
         self.put_displacement(at, displacement);
     }
 
+    /// Follows a change of the minimum ISR, for one topic or for all. An ISR that now meets it can commit records that
+    /// the other replicas lack.
+    pub(crate) fn outdate_complete_followers(&mut self, topic: Option<TopicId>) {
+        let can_commit = |(at, state): &(TopicPartition, &Arc<PartitionState>)| {
+            !state.displacement.complete_followers.is_empty() && state.isr.len() >= self.min_isr(*at)
+        };
+        let outdated = self.image.partitions_of(topic).filter(can_commit);
+        for (at, mut displacement) in
+            Vec::from_iter(outdated.map(|(at, state)| (at, state.displacement.clone())))
+        {
+            displacement.complete_followers.clear();
+            self.put_displacement(at, displacement);
+        }
+    }
+
     /// Whether a broker in controlled shutdown has given up a leadership for which it should report its log end.
     pub(crate) fn awaits_final_log_ends(&self, broker: BrokerId) -> bool {
-        self.image.partitions().any(|(at, state)| self.lacks_final_log_end(at, state, broker))
+        self.image.partitions().any(|(_, state)| self.lacks_final_log_end(state, broker))
     }
 
     /// Stores the log ends that a broker reports in its controlled shutdown, after which it cannot lead again.
     pub(crate) fn record_final_log_ends(&mut self, broker: BrokerId, ends: &[(TopicPartition, FinalLogEnd)]) {
         for (at, end) in ends {
             if let Some(state) = self.image.partition(*at)
-                && self.lacks_final_log_end(*at, state, broker)
+                && self.lacks_final_log_end(state, broker)
             {
                 let displacement = Displacement { final_log_end: Some(*end), ..state.displacement.clone() };
                 self.put_displacement(*at, displacement);
@@ -159,12 +198,12 @@ impl Draft<'_> {
         }
     }
 
-    fn lacks_final_log_end(&self, at: TopicPartition, state: &PartitionState, broker: BrokerId) -> bool {
+    fn lacks_final_log_end(&self, state: &PartitionState, broker: BrokerId) -> bool {
         self.image.tracks_directories()
             && state.leader.is_none()
             && state.displacement.final_log_end.is_none()
             && !state.displacement.contains(broker)
-            && state.needs_final_log_end(broker, self.min_isr(at))
+            && state.needs_final_log_end(broker)
     }
 
     /// Records that a partition goes on with the logs of its ISR. From now on, every replica's newest log is the

@@ -249,6 +249,9 @@ impl<'a> Draft<'a> {
         }
 
         if before.leader != after.leader {
+            // A displaced leader takes no writes, so its election loses nothing.
+            let will_wait = after.leader.is_some_and(|id| before.displacement.contains(id))
+                && !self.unclean_allowed(at.topic);
             self.emit(ControlEvent::Election {
                 topic,
                 partition,
@@ -258,7 +261,7 @@ impl<'a> Draft<'a> {
                 partition_epoch,
                 isr: after.isr.clone(),
                 elr: after.elr.clone(),
-                unclean: change.elected.is_some_and(|how| how.is_unclean()),
+                unclean: change.elected.is_some_and(|how| how.is_unclean()) && !will_wait,
                 reason,
             });
         }

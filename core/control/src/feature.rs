@@ -185,10 +185,12 @@ impl Draft<'_> {
         self.ensure_founding_id(self.at.now.wall.max(WallMs(1)));
     }
 
-    /// Changes a feature level of an existing cluster. A cluster without a founding id also gets one.
+    /// Changes a feature level of an existing cluster. Finalizing also gives it a founding id, if it has none.
     pub(crate) fn update_feature(&mut self, name: &str, level: u16) {
         self.set_feature(name, level);
-        self.ensure_founding_id(Founding::WITHOUT_ID.time);
+        if name == MINIKAFKA_VERSION {
+            self.ensure_founding_id(Founding::WITHOUT_ID.time);
+        }
     }
 
     /// Writes the *founding id*: a random id that tells this cluster from one that is founded again with the

@@ -176,9 +176,9 @@ impl fmt::Display for LogEvent {
 
             Self::LogsDisplaced { logs, is_copy } => write!(
                 f,
-                "This broker has run elsewhere since it last used its log directory, so this is {}. The newest logs of \
-                 {logs} replicas are in another one. Each copies from its leader, or waits if no other replica is \
-                 known to have every record",
+                "This broker has run elsewhere since it last used its log directory, so this is {}. Replicas whose \
+                 newest log is in the other one: {logs}. Each copies from its leader, or waits if no other replica \
+                 is known to have every record",
                 if *is_copy { "an outdated copy of the directory" } else { "a former directory" }
             ),
             Self::FormerDirectory { directory } => write!(

@@ -42,6 +42,9 @@ pub struct BrokerDirectory {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Displacement {
     pub replicas: Vec<DisplacedReplica>,
+    /// The followers that have left the ISR when it was too small to commit anything without them. Their newest logs
+    /// have every committed record. Unlike the ELR, this list outlasts crashes and a higher minimum ISR.
+    pub complete_followers: Vec<BrokerId>,
     /// The last time that the partition went on without records that may have been committed.
     pub release: Option<PartitionRelease>,
     /// Where the newest log ends, if the last leader could commit alone and has said so when it shut down.
@@ -83,6 +86,7 @@ impl Displacement {
     /// Drops all that is noted about the replicas for which `is_settled` holds.
     pub fn forget(&mut self, is_settled: impl Fn(BrokerId) -> bool) {
         self.replicas.retain(|replica| !is_settled(replica.broker));
+        self.complete_followers.retain(|broker| !is_settled(*broker));
         if let Some(release) = &mut self.release {
             release.not_rejoined.retain(|broker| !is_settled(*broker));
         }

@@ -103,8 +103,11 @@ impl PartitionState {
 
     /// Whether the partition has lost its leader `broker`, which alone may have had some committed records. Only
     /// the end of that log can then show that another replica has them all.
-    pub fn needs_final_log_end(&self, broker: BrokerId, min_isr: usize) -> bool {
-        self.leader.is_none() && self.leads_next(broker) && self.replicas.len() > 1 && min_isr == 1
+    pub fn needs_final_log_end(&self, broker: BrokerId) -> bool {
+        self.leader.is_none()
+            && self.leads_next(broker)
+            && self.replicas.len() > 1
+            && self.displacement.complete_followers.is_empty()
     }
 
     /// Whether a reassignment is in progress.

@@ -61,7 +61,11 @@ impl Replica {
 
         // A leader whose log was cut short by a crash, or may be an old copy, first waits a few seconds for a
         // follower with a more complete log to take over. It serves no consumer meanwhile.
-        let may_be_replaced = replica.awaits_followers_briefly();
+        // Nor does a displaced one that is handing over, because its successor may have other records.
+        let is_handing_over =
+            replica.is_displaced && self.as_leader().is_some_and(|(it, _)| !it.isr.is_alone());
+        let may_be_replaced =
+            replica.awaits_followers_briefly() || (is_handing_over && replica.is_read_only());
         seeded_bug!(replica.config, ReadWhileAwaitingFollowers => let may_be_replaced = false);
         if may_be_replaced {
             return ConsumerFetchResult::Refused(NotServed::Offline);

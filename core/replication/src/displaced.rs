@@ -11,9 +11,10 @@
 //! | Every committed record between them | Leads | The newest of all logs leads, once all have reported |
 //! | Perhaps less, or there are none | Leads | The partition waits |
 //!
-//! A committed record is on at least `min.insync.replicas` replicas. So the others have every record if fewer
-//! replicas than that are displaced, counting the leader. With a minimum of 1, the leader may have committed
-//! alone, so a log must reach the end that the leader has reported at its clean shutdown.
+//! The others have every record if fewer replicas than `min.insync.replicas` are displaced, counting the leader, and
+//! one of the rest was in the ISR until nothing more could be committed. The minimum alone proves nothing, because it
+//! may have been raised since. If the leader may have committed alone, a log must reach the end that the leader has
+//! reported at its clean shutdown.
 //!
 //! The end of a displaced log says nothing about what the other directory holds. If it counted:
 //!
@@ -193,7 +194,10 @@ impl Leader {
             replica.config.min_insync_replicas.min(holders.len()).clamp(1, MAX_ASSURED_COPIES);
         seeded_bug!(replica.config, SingleCopyIgnored => let assured_copies = holders.len().min(MAX_ASSURED_COPIES));
         seeded_bug!(replica.config, FirstReturnedDirectoryTakesOver => let assured_copies = holders.len());
-        if brokers.len() < assured_copies {
+        let has_complete_follower =
+            replica.complete_followers.as_ref().is_none_or(|ids| ids.iter().any(|id| !brokers.contains(id)));
+        seeded_bug!(replica.config, SingleCopyIgnored => let has_complete_follower = true);
+        if brokers.len() < assured_copies && has_complete_follower {
             return None;
         }
 
@@ -203,7 +207,10 @@ impl Leader {
 
     /// Whether one of the logs is known to have all that the last leader had.
     fn has_found_final_log(&self, replica: &ReplicaState) -> bool {
-        let Some(FinalLogEnd { last_epoch, offset }) = replica.final_log_end else { return false };
+        let Some(FinalLogEnd { last_epoch, offset }) = replica.final_log_end.filter(|_| replica.is_displaced)
+        else {
+            return false;
+        };
         let mut ends = self.reported_ends.values().copied().chain([LogEnd::of(&replica.log)]);
         ends.any(|end| end.reaches(LogEnd { last_epoch, offset }))
     }

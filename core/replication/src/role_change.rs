@@ -121,7 +121,10 @@ impl Role {
         replica.release.clone_from(&metadata.displacement.release);
         // A release clears it in the metadata, while this leader still has to act on its decision.
         if is_new_epoch {
-            replica.final_log_end = metadata.displacement.final_log_end;
+            let displacement = &metadata.displacement;
+            replica.final_log_end = displacement.final_log_end;
+            replica.complete_followers =
+                displacement.contains(replica.broker_id).then(|| displacement.complete_followers.clone());
         }
         // Either an ISR change has told the controller, or another leader has made the matter moot.
         if metadata.isr.len() > 1 || metadata.leader.is_some_and(|leader| leader != replica.broker_id) {

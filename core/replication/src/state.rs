@@ -86,6 +86,8 @@ pub(crate) struct ReplicaState {
     pub(crate) release: Option<PartitionRelease>,
     /// Where the partition's newest log ends, if its last leader has reported that.
     pub(crate) final_log_end: Option<FinalLogEnd>,
+    /// If the metadata lists this replica as displaced: the followers whose newest logs have every committed record.
+    pub(crate) complete_followers: Option<Vec<BrokerId>>,
     /// The records below this offset may have been restored from a copy. See
     /// [`Replica::mark_records_restored`](crate::Replica::mark_records_restored).
     pub(crate) restored_end: Offset,
@@ -149,6 +151,7 @@ impl ReplicaState {
             has_given_up_records: false,
             release: None,
             final_log_end: None,
+            complete_followers: None,
             restored_end: Offset::ZERO,
             has_unclean_leader: false,
             transaction_bug: None,

@@ -1,8 +1,13 @@
 //! A file that reports the bound ports to scripts. It is written atomically once the process is ready.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use minikafka_storage::Disk;
+use rustix::fs::OFlags;
 use serde::Serialize;
+
+use crate::OsDisk;
 
 /// The ready file could not be written.
 #[derive(Debug, thiserror::Error)]
@@ -31,17 +36,22 @@ impl ReadyFile {
     /// Writes the JSON to a temporary file and renames that. On a full disk, it overwrites `path` in place
     /// instead. If that fails too, it only logs a warning, because a node must start to free the disk.
     ///
+    /// A path inside the node's directory is written through `locked`, like every other file there.
+    ///
     /// # Errors
     /// The directory is missing or not writable.
-    pub fn write(&self, path: &Path) -> Result<(), ReadyFileError> {
+    pub fn write(&self, locked: &OsDisk, path: &Path) -> Result<(), ReadyFileError> {
         let fail = |source| ReadyFileError { path: path.to_owned(), source };
         let temporary = path.with_extension("tmp");
         let text = serde_json::to_vec(self).map_err(|e| fail(e.into()))?;
-        match std::fs::write(&temporary, &text).and_then(|()| std::fs::rename(&temporary, path)) {
+        let disk = if locked.resolve(path).is_ok() { locked } else { &OsDisk::BY_PATH };
+        let write =
+            |path| disk.open_with(path, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?.write_all(&text);
+        match write(&temporary).and_then(|()| disk.rename(&temporary, path)) {
             Err(error) if minikafka_storage::is_resource_exhaustion(&error) => {
-                let _ = std::fs::remove_file(&temporary);
-                if let Err(error) = std::fs::write(path, &text) {
-                    let _ = std::fs::remove_file(path);
+                let _ = disk.remove_file(&temporary);
+                if let Err(error) = write(path) {
+                    let _ = disk.remove_file(path);
                     tracing::warn!("{}", fail(error));
                 }
                 Ok(())

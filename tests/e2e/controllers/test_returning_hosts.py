@@ -85,6 +85,9 @@ def test_a_replaced_host_stays_out_until_the_operator_lets_it_in(c, role, force)
     else:
         c.configure(old, f"{c.static(1, 2, 3)}\n{FORCE}={directory_id(successor)}")
     old.start()
+    if role == "node":
+        # The successor's directory has the only log of this topic.
+        eventually("it is released", lambda: "elected" in c.run("leader elect single --type empty"), 60)
     c.run("wait healthy")
     assert c.voters() == old_voters and not marker.exists()
 
@@ -116,6 +119,8 @@ def test_a_start_that_ends_before_its_registration_is_saved_can_be_repeated_else
     broker.start()
     broker.ready()
     broker.stop()
+    # Such a start has stored only its id.
+    shutil.copy(broker.data / "minikafka-incarnation-checkpoint", before)
     mount(broker, before)
     change_address(c, broker, 3)
     broker.start()
@@ -217,7 +222,7 @@ def test_a_disk_that_is_mounted_again_returns_also_after_a_crash(c):
     broker.ready()
     c.run("wait healthy")
     assert read_all(c.bootstrap, "single") == [(0, b"old")] and cordons(c) == []
-    assert "WARN [Partition single-0] Committed records may be lost" in broker.log()
+    assert "Committed records may be lost" not in broker.log()
 
 
 def test_a_directory_that_ran_beside_its_successor_stays_out_at_the_same_address(c):

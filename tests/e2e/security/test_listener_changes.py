@@ -11,6 +11,7 @@ from deployment import await_log
 from maintenance import stock_clients
 from runner import minikafka
 from secured import Setup, write_properties
+from waiting import wait
 
 # Each listener's protocol, and the distance of its port from the broker's first.
 LISTENERS = {"PLAINTEXT": ("PLAINTEXT", 0), "OLD": ("PLAINTEXT", 10), "TLS": ("SSL", 310)}
@@ -91,3 +92,10 @@ def test_a_broker_does_not_dial_a_listener_that_it_lacks():
             follower, "broker 1 serves other nodes on listener OLD (PLAINTEXT), but this node has no such"
         )
         assert Raw(leader).produce("t", b"v", timeout=500)[0] != 0
+        wait(
+            "explain names the listener",
+            lambda: (
+                "listener OLD"
+                in " ".join(minikafka("explain t", bootstrap=c.bootstrap, code=None).stdout.split())
+            ),
+        )

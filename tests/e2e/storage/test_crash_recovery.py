@@ -11,7 +11,7 @@ import pytest
 from clients import TOPIC, ask, codec, elect, produce_all, read_all
 from config_support import Log, now, restart
 from confluent_kafka import Producer
-from damaged_logs import fetch, kinds, reassign, start, write
+from damaged_logs import blocked, fetch, kinds, reassign, start, write
 from error_codes import ErrorCode
 from stored_batches import stored
 from waiting import wait
@@ -357,12 +357,14 @@ def test_an_older_copy_with_a_truncated_tail_yields_to_a_later_epoch(c, topic, t
     assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]
 
 
-def test_an_older_copy_serves_no_reads_during_the_wait_for_followers(c, topic, tmp_path):
+def test_an_older_copy_waits_for_its_follower_until_it_is_released(c, topic, tmp_path):
     outdated, _ = restore_a_copy_with_a_truncated_tail(c, topic, tmp_path)
     start(outdated)
-    wait("it is readable", lambda: fetch(outdated, topic, 0)["ErrorCode"] == 0)
-    assert write(outdated, topic) == (0, 4)
-    assert "are lost unless a follower has them" in outdated.log()
+    blocked(c, topic, 1)
+    assert write(outdated, topic)[0] == ErrorCode.KAFKA_STORAGE_ERROR
+    assert elect(outdated, topic, unclean=True) == 0
+    wait("it goes on", lambda: write(outdated, topic) == (0, 4))
+    assert "Committed records may be lost" in outdated.log()
 
 
 def restore(broker, copy):

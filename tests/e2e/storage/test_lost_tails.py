@@ -115,8 +115,8 @@ def test_followers_that_start_late_lose_nothing_although_the_return_is_interrupt
     broker = return_former_directory(c)
     controller = c.controllers[101]
     registrations = controller.log().count("Registered broker 3")
-    # Writing this file fails, so the broker exits between its registration and saving the marks.
-    obstacle = broker.data / "minikafka-superseded-logs.tmp"
+    # Writing this file fails, so the broker exits between its registration and opening its logs.
+    obstacle = broker.data / "minikafka-incarnation-checkpoint.tmp"
     controller.pause()
     broker.start()
     wait("it has opened its directory", lambda: broker.get("/v1/state"))
@@ -145,10 +145,12 @@ def test_explain_names_the_way_out_and_no_more_is_lost_than_necessary(c, way_out
     if survivor:
         start(c.brokers[2])
     blocked(c, "t", 3)
-    awaited = "broker 1," if survivor else "broker 1 and broker 2,"
-    wait("explain names it", lambda: all(it in explain(c, "t") for it in (way_out, f"waits for {awaited}")))
-
-    wait("so does that of the cluster", lambda: way_out in explain(c, "--cluster"))
+    awaited = "broker 1," if survivor else "brokers 1 and 2,"
+    wait(
+        "explain names it",
+        lambda: all(it in explain(c, "t") for it in ("--type unclean", f"waits for {awaited}")),
+    )
+    wait("so does that of the cluster", lambda: "--type unclean" in explain(c, "--cluster"))
 
     if way_out == "accept-data-loss":
         broker.stop()
@@ -233,6 +235,11 @@ def test_a_replica_that_is_moved_away_from_a_waiting_leader_keeps_its_files(c):
     reassign(c, "t", [3])
     [kept] = wait("it is set aside", lambda: list(c.brokers[2].data.glob("t-0.*-stray")))
     assert b"299" in segments(kept)[0].read_bytes()
+    wait(
+        "it waits for its directory",
+        lambda: "another data directory" in c.state("t", 0, 3)["repair"]["reason"],
+    )
+    assert elect(c.brokers[3], "t", unclean=True) == 0
     wait(
         "the loss is explained", lambda: "Broker 3 may have lost committed records of t-0" in explain(c, "t")
     )

@@ -6,7 +6,7 @@ import time
 import cluster as lab
 import disk_faults
 import pytest
-from clients import BROKER, TOPIC, Raw, ask, codec, configure, produce_all, read_all
+from clients import BROKER, TOPIC, Raw, ask, codec, configure, elect, produce_all, read_all
 from config_support import Log, restart
 from damaged_logs import (
     RECORDS,
@@ -139,6 +139,9 @@ def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(c, topic, rem
     bad = start_slow_repair(c, topic, -2)
     assert produce_all(c.bootstrap, topic, [b"only on the source"])[0][1:] == (None, END)
     wipe(c.brokers[2])
+    # The source waits for its directory first.
+    blocked(c, topic, 2)
+    assert elect(node, topic, unclean=True) == 0
     for _ in range(2):
         blocked(c, topic, 1)
         assert "unclean.leader.election.enable" in c.state(topic, 0, 1)["repair"]["reason"]

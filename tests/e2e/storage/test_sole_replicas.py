@@ -8,6 +8,7 @@ from cluster import LAB, Cluster
 from damaged_logs import blocked, start, write
 from deployment import mount, unmount
 from error_codes import ErrorCode
+from maintenance import HIGHEST, level
 from runner import minikafka
 from waiting import wait
 
@@ -101,6 +102,44 @@ def test_an_older_copy_waits_until_the_current_directory_returns():
         assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
 
 
+def test_an_earlier_backup_that_is_copied_over_an_older_copy_waits_too():
+    with Cluster(*ONE_BROKER, timers=LAB) as c:
+        broker = c.brokers[1]
+
+        def back_up(name):
+            broker.stop()
+            backup = shutil.copytree(broker.data, c.data / name)
+            start(broker)
+            return backup
+
+        without_topic = back_up("first")
+        c.create("t", [[1]])
+        incomplete = back_up("second")
+        assert not any(error for _, error, _ in produce_all(c.bootstrap, "t", VALUES))
+
+        switch(broker, without_topic)
+        blocked(c, "t", 1)
+        broker.stop()
+        shutil.copytree(incomplete, broker.data, dirs_exist_ok=True)
+        start(broker)
+        assert_waits(c, "t")
+
+
+@pytest.mark.slow
+@pytest.mark.upgrade
+def test_a_wait_that_began_before_the_finalization_ends_with_its_volume(previous, tmp_path):
+    with Cluster(*ONE_BROKER, timers=LAB, data=tmp_path, binary=previous) as c:
+        c.create("t", [[1]])
+        assert not any(error for _, error, _ in produce_all(c.bootstrap, "t", VALUES))
+    volume = unmount(c.brokers[1]).rename(tmp_path.with_suffix(".volume"))
+
+    with Cluster(*ONE_BROKER, timers=LAB, data=tmp_path) as c:
+        blocked(c, "t", 1)
+        wait("`up` has finalized", lambda: level(c) == HIGHEST)
+        switch(c.brokers[1], volume)
+        assert produce_all(c.bootstrap, "t", [b"new"]) == [(b"new", None, len(VALUES))]
+
+
 def test_a_recovery_without_a_release_reports_no_loss_and_no_crash():
     with Cluster(*ONE_BROKER, timers=LAB) as c:
         volume = start_without_volume(c)
@@ -111,7 +150,7 @@ def test_a_recovery_without_a_release_reports_no_loss_and_no_crash():
         assert read_all(c.bootstrap, "t") == list(enumerate(VALUES))
         explained = minikafka("explain t", bootstrap=c.bootstrap).stdout
         assert "lost" not in explained and "crash" not in explained, explained
-        assert "may be lost" not in c.brokers[1].log()
+        assert not any("may be lost" in node.log() for node in c.nodes)
 
 
 def test_an_unclean_election_releases_it_only_by_name():

@@ -229,5 +229,7 @@ def test_restored_records_that_the_leader_lacks_are_kept_for_good(c, has_joined,
     [tail] = wait("the tail is kept", lambda: list(follower.data.glob("t-0/*.torn")))
     assert tail.name == f"{100:020}.0.torn"
     await_explanation(c, f"Broker {follower.id} truncated offsets 100 to 199 of t-0", "t")
-    await_explanation(c, "They came from a restored log, so they may have been committed", "t")
+    # The records of a follower that has not been in sync since may also be those that the release gave up.
+    cause = "They came from a restored log, so they may have been committed" if has_joined else "unclean"
+    await_explanation(c, cause, "t")
     wait("the mark is gone", lambda: not (follower.data / "minikafka-restored-logs").exists())

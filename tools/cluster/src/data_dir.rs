@@ -8,7 +8,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, DirLockError, LOCK_FILE};
 use rustix::fs::FlockOperation;
@@ -27,6 +26,8 @@ const CONFIG: &str = "config";
 pub(crate) const SECURITY: &str = "security";
 /// The newest manifest format that this build reads.
 const FORMAT: u32 = 1;
+/// The highest level of `minikafka.version`, which `up` finalizes.
+const MAX_LEVEL: u16 = 4;
 /// The permission bits of everyone but a file's owner.
 const GROUP_AND_OTHERS: u32 = 0o077;
 

@@ -452,7 +452,8 @@ mod tests {
     fn a_problem_of_a_later_release_replaces_a_reassuring_verdict() {
         let finding = json!({
             "code": "new", "severity": "problem", "step": "new", "summary": "Bad", "seen": "Seen.", "effect": "Effect.",
-            "fix": "Do.", "command": "run", "partitions": 0, "zh": {"summary": "", "seen": "", "effect": "", "fix": ""}
+            "fix": "Do.", "command": "run", "partitions": 0, "is_verdict": false,
+            "zh": {"summary": "", "seen": "", "effect": "", "fix": ""}
         });
         let response = json!({
             "cause": "nothing",

@@ -1,13 +1,8 @@
 //! The epochs that are skipped when a broker has seen metadata that the controllers lost.
 
 use minikafka_control::{Command, Decision, Faults, RegisterBroker, Response};
-use minikafka_metadata::{
-    BrokerHistory, MAX_RECORD_BYTES, MINIKAFKA_VERSION, MetadataLoss, PartitionState, Record, UsedIds,
-    encoded_len,
-};
-use minikafka_model::{
-    BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch, PartitionIndex, TopicId, TopicPartition, Uuid,
-};
+use minikafka_metadata::{BrokerHistory, MINIKAFKA_VERSION, MetadataLoss, PartitionState, Record, UsedIds};
+use minikafka_model::{BrokerEpoch, BrokerId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
 
 use crate::world::World;
 
@@ -53,18 +48,6 @@ fn the_first_report_covers_brokers_that_return_later() {
 }
 
 #[test]
-fn epochs_rise_one_at_a_time_while_old_nodes_may_run() {
-    let mut world = restored(0);
-    assert_eq!(leader_epochs(&register(&mut world, 1, 7)), Vec::from_iter(1..=107));
-    let response = register(&mut world, 2, i32::MAX).answer;
-    assert!(matches!(response, Response::Refused(it) if it.code == ErrorCode::InvalidRegistration));
-}
-
-#[test]
-fn the_most_single_steps_fit_in_one_entry() {
-    let mut world = restored(0);
-    assert!(matches!(register(&mut world, 1, 199_901).answer, Response::Refused(_)));
-    let decision = register(&mut world, 1, 199_900);
-    assert_eq!(leader_epochs(&decision).len(), 200_000);
-    assert!(decision.records.iter().map(encoded_len).sum::<usize>() <= MAX_RECORD_BYTES);
+fn epochs_are_skipped_at_level_0_too() {
+    assert_eq!(leader_epochs(&register(&mut restored(0), 1, 7)), [100_007]);
 }

@@ -79,8 +79,7 @@ impl<H: Clone> LogManager<H> {
             return;
         }
         for hosted in partitions.filter_map(|at| logs.hosted.get(at)) {
-            let min_isr = hosted.settings.replica.min_insync_replicas;
-            if logs.image.partition(hosted.at).is_some_and(|state| state.needs_final_log_end(broker, min_isr))
+            if logs.image.partition(hosted.at).is_some_and(|state| state.needs_final_log_end(broker))
                 && !rt.is_stalled(&hosted.handle)
                 && let Some(end) = rt.update(&hosted.handle, |replica, _| replica.final_log_end())
             {

@@ -94,10 +94,9 @@ impl<H: Clone> LogManager<H> {
     /// Returns the message that tells the operator why a superseded log takes no writes, and what to do.
     pub(super) fn superseded_reason(&self, topic: &str, at: TopicPartition) -> String {
         format!(
-            "this broker has had a newer version of it in another directory, so it takes no writes until every \
-             other replica has reported. Start their brokers. If one is gone for good, accept the loss of what \
-             only that one had: create {} and restart this broker or, for all partitions of the topic, set \
-             unclean.leader.election.enable=true and unset it once writes work. If the partition has no leader, also run \
+            "this broker has had a newer version of it in another directory. It takes no writes until the broker \
+             is restarted on that one, or the other replicas are known to have every record. To go on without \
+             what only that directory or an absent broker has, create {} and restart this broker, or run \
              `minikafka leader elect {topic} --partition {} --type unclean`",
             self.store.path_of(topic, at.partition).join(ACCEPT_DATA_LOSS).display(),
             at.partition

@@ -126,7 +126,10 @@ impl<H: Clone> LogManager<H> {
         // only file that was copied. So the broker epoch in the history file must be from an earlier run too.
         let has_earlier_files = self.outdated_since(&image).is_some();
         seeded_bug!(self.config, MarksOutliveTheirDirectory => let has_earlier_files = false);
-        if has_earlier_files {
+        if has_earlier_files && is_tracked {
+            // An older backup of the same directory has its id, and its files must not pass for restored logs.
+            new_logs.retain(|_| false);
+        } else if has_earlier_files {
             new_logs.drop_if_foreign();
         }
         let assigned = BTreeSet::from_iter(sources.iter().map(|(at, _)| *at));

@@ -19,7 +19,7 @@ fn a_second_founding_gets_neither_entries_nor_votes() {
         assert!(cluster.register(0));
         cluster.converge(1);
         let founding = cluster.engines[&0].founding();
-        assert_eq!(founding.map(Founding::has_id), Some(level == 2));
+        assert_eq!(founding.map(Founding::has_id), Some(true));
 
         let own = std::mem::replace(&mut cluster.disks, (0..3).map(|_| SimDisk::new()).collect());
         cluster.level = Some(2);

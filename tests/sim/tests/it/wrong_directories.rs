@@ -176,6 +176,69 @@ fn one_replaced_disk_never_blocks_if_another_replica_must_have_every_record() {
     }
 }
 
+/// Broker 1 commits five records alone, and returns without its disk after the minimum was raised.
+#[test]
+fn a_higher_minimum_does_not_end_the_wait_for_a_single_copy() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.stop(2)?;
+        run.stop(3)?;
+        run.write(5)?;
+        run.set_config("min.insync.replicas", 2)?;
+        run.crash(1)?;
+        let mut volumes = start_without(run, &[1])?;
+        let_time_pass(run)?;
+        run.expect("the partition waits", |it| it.awaits_directories())?;
+        remount(run, &mut volumes, 1)?;
+        await_recovery(run, 10)
+    })
+    .with_config("min.insync.replicas", "1")
+    .check();
+}
+
+#[test]
+fn a_minimum_that_was_lowered_for_a_while_leaves_no_follower_complete() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.stop(2)?;
+        run.stop(3)?;
+        run.set_config("min.insync.replicas", 1)?;
+        run.write(5)?;
+        run.set_config("min.insync.replicas", 2)?;
+        run.crash(1)?;
+        start_without(run, &[1])?;
+        let_time_pass(run)?;
+        assert!(run.release(ReleaseScope::Any), "the partition waits");
+        await_recovery(run, 5)
+    })
+    .check();
+}
+
+#[test]
+fn a_redirected_reassignment_does_not_end_the_wait() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.create_topic(&[1])?;
+        run.until("it takes writes", |it| it.takes_writes(1))?;
+        run.set_config("min.insync.replicas", 1)?;
+        run.write(5)?;
+        run.set_config("min.insync.replicas", 2)?;
+        run.stop(1)?;
+        let mut volumes = start_without(run, &[1])?;
+        for target in [2, 3] {
+            run.reassign(&[target])?;
+            let_time_pass(run)?;
+        }
+
+        run.expect("the partition waits", |it| it.awaits_directories())?;
+        run.stop(1)?;
+        run.swap_disk(1, volumes.remove(&1))?;
+        run.start(1)?;
+        run.until("the records have moved", |it| it.replicas() == [3] && it.log_end(3) == Some(5))
+    })
+    .without_topic()
+    .check();
+}
+
 /// The marks of the first two must be gone when the third is replaced.
 #[test]
 fn disks_that_were_replaced_earlier_do_not_count() {

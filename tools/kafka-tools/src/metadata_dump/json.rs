@@ -234,7 +234,7 @@ fn directory_version(data: Object, version: DirectoryVersion) -> Object {
 }
 
 fn displacement(id: TopicPartition, displacement: &Displacement, names: &TopicNames) -> Object {
-    let Displacement { replicas, release, final_log_end } = displacement;
+    let Displacement { replicas, complete_followers, release, final_log_end } = displacement;
     let replicas = replicas
         .iter()
         .map(|replica| directory_version(object().field("brokerId", replica.broker), replica.left_in));
@@ -243,6 +243,7 @@ fn displacement(id: TopicPartition, displacement: &Displacement, names: &TopicNa
         .field("topicId", id.topic.to_string())
         .field("topicName", names.get(id.topic))
         .field("displacedReplicas", Vec::from_iter(replicas))
+        .field("completeFollowers", complete_followers)
         .field("releasedInLeaderEpoch", release.as_ref().map(|release| release.leader_epoch))
         .field("notRejoined", release.as_ref().map(|release| &release.not_rejoined))
         .field("finalLogEndEpoch", final_log_end.and_then(|end| end.last_epoch))
