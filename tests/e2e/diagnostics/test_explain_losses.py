@@ -176,10 +176,8 @@ def test_a_loss_is_told_in_a_cluster_of_two_releases(previous, timers):
         lose_a_tail(c)
         start(c, 1)
 
-        # The old brokers have no memory of the election.
         for at in 1, 2:
             text = ask(c, "t", at=at)
-            assert at == 2 or "truncated offsets 3 to 5" in text, text
-            assert CLEAN not in text
+            assert "truncated offsets 3 to 5" in text and CLEAN in text, text
         old = run_program(previous, "explain", "t", "-b", c.brokers[1].kafka).stdout
         assert "truncated offsets 3 to 5" in old, old

@@ -136,11 +136,11 @@ def test_an_injected_error_is_a_refusal():
 @pytest.mark.slow
 @pytest.mark.upgrade
 def test_a_trace_crosses_releases_in_both_directions(previous):
-    with Cluster("--brokers=2", "--controllers=1") as c:
+    with Cluster("--brokers=2", "--controllers=1", binary=previous) as c:
         old, new = c.brokers[1], c.brokers[2]
-        old.stop()
-        old.start(previous)
-        old.ready()
+        new.stop()
+        new.start()
+        new.ready()
         c.create("led-by-old", [[1, 2]])
         c.create("led-by-new", [[2, 1]])
 
@@ -154,8 +154,7 @@ def test_a_trace_crosses_releases_in_both_directions(previous):
         other = secrets.token_hex(16)
         assert send(old, other, "led-by-old") == 0
         await_trace(old, has_both_brokers, other)
-        trace = await_trace(new, has_both_brokers, other)
-        assert [it["progress"] for it in trace["batches"]] == ["older_release"] and not trace["complete"]
+        await_trace(new, lambda trace: has_both_brokers(trace) and trace["complete"], other)
 
         printed = minikafka("produce led-by-old --trace -o json", bootstrap=old.kafka, stdin="x\n").stdout
-        assert '"progress":"older_release"' in printed
+        assert '"progress":"committed"' in printed

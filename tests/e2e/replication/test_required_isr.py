@@ -63,7 +63,7 @@ def test_a_waiting_write_that_a_lower_minimum_commits_may_be_stored():
 
 @pytest.mark.slow
 @pytest.mark.upgrade
-def test_the_previous_release_skips_the_requirement(previous):
+def test_the_previous_release_accepts_the_requirement(previous):
     with Cluster(*LAYOUT, timers=TIMERS, binary=previous) as c:
         printed, _ = start_producer(c).communicate("second\n", timeout=60)
         assert "2 records delivered" in printed, printed

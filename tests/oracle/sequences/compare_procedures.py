@@ -32,7 +32,8 @@ DIFFERENCES: dict[str, Outcome] = {
     "restore-partition-before-first-start-last-leader": {"group": "works"},
     "restore-partition-over-new-all-brokers": COORDINATORS_WAIT,
     "restore-partition-in-place-of-new-all-brokers": COORDINATORS_WAIT,
-    "recreate-two-after-full-stop": ALL_WAIT,
+    # The offsets topic has a minimum of 1, so its last leader has reported its log end, which broker 3 reaches.
+    "recreate-two-after-full-stop": ALL_WAIT | {"group": "works"},
     "recreate-two-after-full-stop-unclean": {"transaction": WAITS},
     "recreate-all": ALL_WAIT,
     "recreate-all-one-stays-away": ALL_WAIT,

@@ -134,6 +134,18 @@ impl<H: Clone> LogManager<H> {
         }
         let assigned = BTreeSet::from_iter(sources.iter().map(|(at, _)| *at));
         new_logs.extend(&awaited);
+        if wiped && is_tracked {
+            // Only the operator can have put logs into a directory that has never run, so they count as restored.
+            let is_awaited =
+                |state: &PartitionState| self.is_displaced(state) && state.leads_next(self.config.broker);
+            new_logs.extend(
+                &assigned
+                    .iter()
+                    .copied()
+                    .filter(|at| image.partition(*at).is_some_and(|it| is_awaited(it)))
+                    .collect(),
+            );
+        }
         if !is_tracked && new_logs.is_damaged() {
             new_logs.extend(&assigned);
         } else if !is_tracked && had_other_directory {

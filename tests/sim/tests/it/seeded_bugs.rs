@@ -156,7 +156,11 @@ fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     let replication = [
         (Replication::FormerDirectoryStopsWaiting, former_directories::crash_while_waiting(), STALE_READ),
         (Replication::NewLogsTakeOver, wrong_directories::all_volumes_missing([1, 2, 3]), LOSS),
-        (Replication::FirstReturnedDirectoryTakesOver, wrong_directories::stale_volume_returns_first(), LOSS),
+        (
+            Replication::FirstReturnedDirectoryTakesOver,
+            wrong_directories::stale_volume_returns_first().unfinalized(),
+            LOSS,
+        ),
         (Replication::SingleCopyIgnored, wrong_directories::only_copy_returns_last(), LOSS),
         (
             Replication::AbsentBrokerAwaitedForever,

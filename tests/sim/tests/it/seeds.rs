@@ -50,6 +50,10 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (Setup::FIRST_RESTORE_SEED + 51, 1),
         (Setup::FIRST_RESTORE_SEED + 22, 1),
         (Setup::FIRST_RESTORE_SEED + 127, 1),
+        (Setup::FIRST_RESTORE_SEED + 24, 1),
+        (Setup::FIRST_RESTORE_SEED + 35, 1),
+        (Setup::FIRST_RESTORE_SEED + 38, 1),
+        (Setup::FIRST_RESTORE_SEED + 134, 1),
     ] {
         let setup = |index| Setup::of_seed(first + index * step);
         simulate_all(count.div_ceil(step), setup, |outcome, coverage| {
