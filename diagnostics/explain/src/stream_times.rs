@@ -45,8 +45,9 @@ struct State {
     mean_fetch: u64,
     /// How many responses it takes to serve the partitions that did not fit in the last one.
     queued_responses: u64,
-    /// The same for those of them that are in sync.
-    queued_in_sync_responses: u64,
+    /// The same for those of them that are in sync, after each of the last responses. A partition that waits for its
+    /// acknowledgement is not queued, so a single response can miss a backlog that takes every other turn.
+    queued_in_sync_responses: [u64; 4],
     max_bytes: u64,
 }
 
@@ -61,8 +62,7 @@ impl StreamTimes {
     }
 
     /// Sets whether the previous response is still unacknowledged when the next one is sent. With a window of
-    /// one, that happens after an extra request. With a follower of version 0.5.0 or older, the overlap then
-    /// continues for as long as two partitions have records, because their responses alternate.
+    /// one, that happens after an extra request.
     pub fn set_responses_overlap(&self, overlap: bool) {
         self.state().responses_overlap = overlap;
     }
@@ -115,7 +115,8 @@ impl StreamTimes {
             state.responses.pop_front();
         }
         state.queued_responses = queued as u64;
-        state.queued_in_sync_responses = queued_in_sync as u64;
+        state.queued_in_sync_responses.rotate_right(1);
+        state.queued_in_sync_responses[0] = queued_in_sync as u64;
     }
 
     /// Marks the stream as closed.
@@ -140,7 +141,7 @@ impl StreamTimes {
             awaits_request: oldest_sent.is_some(),
             mean_fetch_us: state.mean_fetch,
             queued_responses: state.queued_responses,
-            queued_in_sync_responses: Some(state.queued_in_sync_responses),
+            queued_in_sync_responses: state.queued_in_sync_responses.into_iter().max(),
             max_bytes: state.max_bytes,
             max_in_flight: state.window as u64,
         };

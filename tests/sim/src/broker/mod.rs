@@ -47,6 +47,7 @@ pub(crate) struct Broker {
     pub(crate) disk: disk_watchdog::DiskWatchdog,
     /// The longest that a background sync of one file takes, in milliseconds.
     max_sync_ms: u64,
+    repairing_since: Option<minikafka_model::Mono>,
     planned_stop: Option<PlannedStop>,
     probe_request: Option<minikafka_model::ControllerTime>,
     link: controller_link::Link,
@@ -89,6 +90,7 @@ impl Broker {
             disk_exhausted: false,
             disk: disk_watchdog::DiskWatchdog::new(cx),
             max_sync_ms: disk_threads::draw_max_sync_ms(cx),
+            repairing_since: None,
             planned_stop: None,
             probe_request: None,
             link: controller_link::Link::new(cx, voters),
