@@ -1,4 +1,5 @@
 """Stock clients: write with each acks, read everything back, from librdkafka and kafka-python, and kcat where it is installed."""
+import random
 import shutil, subprocess
 
 import kafka
@@ -98,3 +99,9 @@ def test_kcat(c, topic):
     subprocess.run(["kcat", "-b", c.bootstrap, "-P", "-t", topic, "-p", "2", "-X", "acks=all"], input="a\nb\nc\n", text=True, timeout=20, check=True)
     read = subprocess.run(["kcat", "-b", c.bootstrap, "-C", "-t", topic, "-p", "2", "-o", "beginning", "-e", "-q"], capture_output=True, text=True, timeout=20, check=True)
     assert read.stdout == "a\nb\nc\n"
+
+
+def test_gzip_level_1_stores_a_large_record_that_does_not_compress(c, topic):
+    c.create(topic, [[1, 2, 3]], compression_type="gzip", compression_gzip_level=1)
+    value = random.Random(1).randbytes(999_000)
+    assert clients.produce_all(c.bootstrap, topic, [value]) == [(value, None, 0)]

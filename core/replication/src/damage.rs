@@ -22,8 +22,8 @@ pub enum Severity {
     /// as more complete even if it is shorter: the leader of that epoch has replaced the end of this log.
     Outdated,
     /// The broker has had a newer version of the log in another data directory, so this one is a former
-    /// directory or an older copy. The log is compared with the followers' logs as for `Outdated`. But it is *known* to be old, so
-    /// the wait for the followers has no time limit.
+    /// directory or an older copy. The log is compared with the followers' logs as for `Outdated`. But it is *known*
+    /// to be old, so the wait for the followers has no time limit.
     Superseded,
     /// A repair had moved the damaged files aside to copy the log from another replica, and has put them back
     /// because that replica was lost. The lost replica may have committed more records, so this one leads

@@ -147,9 +147,9 @@ impl ReplicaState {
         }
     }
 
-    /// Called when this replica leads after an unclean election, or while it is displaced. Marks a superseded log as damaged, so that the
-    /// leader compares it with its followers' logs before it takes writes. The controller elects the first
-    /// live replica, even if another live replica has an up-to-date log.
+    /// Called when this replica leads after an unclean election, or while it is displaced. Marks a superseded log as
+    /// damaged, so that the leader compares it with its followers' logs before it takes writes. The controller elects
+    /// the first live replica, even if another live replica has an up-to-date log.
     pub(crate) fn distrust_if_superseded(&mut self, out: &mut Vec<Effect>) {
         if !self.is_read_only()
             && let Some(reason) = self.superseded.clone()

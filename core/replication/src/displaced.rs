@@ -207,10 +207,10 @@ impl Leader {
 
     /// Whether one of the logs is known to have all that the last leader had.
     fn has_found_final_log(&self, replica: &ReplicaState) -> bool {
-        let Some(FinalLogEnd { last_epoch, offset }) = replica.final_log_end.filter(|_| replica.is_displaced)
-        else {
+        if !replica.is_displaced {
             return false;
-        };
+        }
+        let Some(FinalLogEnd { last_epoch, offset }) = replica.final_log_end else { return false };
         let mut ends = self.reported_ends.values().copied().chain([LogEnd::of(&replica.log)]);
         ends.any(|end| end.reaches(LogEnd { last_epoch, offset }))
     }

@@ -21,10 +21,8 @@ impl MetadataProgress {
         let active = nodes.clone().filter_map(|node| node.controller.as_ref()).filter(|it| it.active);
         let applied = nodes.filter_map(|node| node.broker.as_ref()).map(|broker| {
             // A broker of 0.8.0 creates all logs of a change while it applies that.
-            (
-                broker.id,
-                broker.applied_offset.or(broker.metadata_offset.filter(|_| !broker.is_applying_metadata)),
-            )
+            let received = if broker.is_applying_metadata { None } else { broker.metadata_offset };
+            (broker.id, broker.applied_offset.or(received))
         });
         MetadataProgress {
             committed: active.filter_map(|it| it.metadata_offset).max(),

@@ -111,9 +111,9 @@ mod tests {
 
     /// Identifies broker 2, whose response ends with these fields.
     fn identify_with(fields: &str) -> Identified {
-        let facts =
+        let json =
             format!(r#"{{"cluster":"c","node":{{"broker":2}},"founding":null,"copy_name":null{fields}}}"#);
-        identify(Ok(FactsResponse { facts })).expect("it responds")
+        identify(Ok(FactsResponse { facts: json })).expect("it responds")
     }
 
     #[test]

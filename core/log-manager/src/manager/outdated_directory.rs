@@ -6,9 +6,10 @@
 //! 2. All nodes crash. Broker 3 was the last leader, and returns on the old disk.
 //! 3. It is elected, and both intact followers truncate from 300 to 100.
 //!
-//! A copy has the directory id of its original, so the broker compares broker epochs. The directory stores the epoch of the last run that used it (`history_file.rs`),
-//! and the metadata shows which registration the new one replaces. If the directory has epoch 10, but the new
-//! registration replaces epoch 20, then the run with epoch 20 happened elsewhere.
+//! A copy has the directory id of its original, so the broker compares broker epochs. The directory stores the epoch
+//! of the last run that used it (`history_file.rs`), and the metadata shows which registration the new one replaces.
+//! If the directory has epoch 10, but the new registration replaces epoch 20, then the run with epoch 20 happened
+//! elsewhere.
 //!
 //! The epochs also differ if the last start was interrupted after it had registered, but before it had stored
 //! its epoch. So the broker never refuses to start. Instead, a leader waits a few seconds for its followers

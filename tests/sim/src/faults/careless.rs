@@ -5,7 +5,8 @@
 //!
 //! - All brokers have stopped, and a replica starts on a copy from within its last broker epoch.
 //! - The brokers have registered before the cluster was finalized. All have stopped, and each replica that has the
-//!   records is on another directory. Either at most one of those is empty, or one is an outdated copy, which waits only briefly.
+//!   records is on another directory. Either at most one of those is empty, or one is an outdated copy, which waits
+//!   only briefly.
 //!
 //! Even then the records must be set aside. The operator may also give up the right directories for good.
 
