@@ -4,6 +4,7 @@
 //! consecutive messages overlap, as on a long link. If each delay began only after the previous one, eight
 //! fetches in flight would take eight times as long.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -26,9 +27,10 @@ const PIECES_PER_SECOND: u64 = 4;
 /// Counts the messages that are being transmitted at a limited rate, over the links that share it.
 ///
 /// The counter is the weak count of the `Arc`. Each transmission holds a `Weak`, so it stops counting even if
-/// its future is dropped midway. Clones of this type are strong references, and do not count.
+/// its future is dropped midway. Clones of this type are strong references, and do not count. The value is how
+/// many bytes of the current message have been transmitted.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Transmissions(Arc<()>);
+pub(crate) struct Transmissions(Arc<AtomicU64>);
 
 impl Transmissions {
     /// Whether any message is being transmitted.
@@ -36,8 +38,14 @@ impl Transmissions {
         Arc::weak_count(&self.0) > 0
     }
 
+    /// How much of the current message has been transmitted, or 0 without one.
+    pub(crate) fn transmitted_bytes(&self) -> u64 {
+        if self.any() { self.0.load(Ordering::Relaxed) } else { 0 }
+    }
+
     /// Counts one more transmission, until the returned guard is dropped.
-    fn begin(&self) -> Weak<()> {
+    fn begin(&self) -> Weak<AtomicU64> {
+        self.0.store(0, Ordering::Relaxed);
         Arc::downgrade(&self.0)
     }
 }
@@ -85,7 +93,7 @@ impl<T: Send + 'static> FaultyLink<T> {
         let bytes = size_of(&message) as u64;
         self.delayed.push_back(Box::pin(async move {
             let transmitting = (wire.lock().await, transmissions.begin());
-            faults.transmit(peer.0, direction, bytes).await;
+            faults.transmit(peer.0, direction, bytes, &transmissions.0).await;
             drop(transmitting);
 
             faults.pass(FaultKind::Replication, peer.0, direction).await.map(|()| message)

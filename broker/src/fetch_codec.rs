@@ -58,6 +58,10 @@ pub(crate) fn encode(mut response: FetchResponse) -> Frame {
     frame
 }
 
+pub(crate) fn record_bytes(message: &FetchResponse) -> usize {
+    message.partitions.iter().flat_map(|it| &it.batches).map(Bytes::len).sum()
+}
+
 pub(crate) fn encode_request(request: &FetchRequest) -> Bytes {
     let length = request.encoded_len();
     let mut buffer = Vec::with_capacity(PREFIX_BYTES + length);

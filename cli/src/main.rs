@@ -169,6 +169,7 @@ fn run(command: &Command) -> Outcome {
         }
         Command::Group(args) => commands::group(args),
         Command::Cluster(Cluster::Info(args)) => commands::info(args),
+        Command::Cluster(Cluster::Fetchers(args)) => commands::fetchers(args),
         Command::Cluster(Cluster::Balance(args)) => rebalance::balance(args),
         Command::Cluster(Cluster::Drain(args)) => rebalance::drain(args),
         Command::Cluster(Cluster::Remove(args)) => rebalance::remove(args),

@@ -44,7 +44,7 @@ pub(crate) struct Settings {
 }
 
 /// A request from the web UI to `up`. `Status`, `Signal` and `Start` act on the node with the given id.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// The web UI has started to serve. `rule_owner` is the id under which it adds the rules of `lab fail` to
     /// brokers, so that `up` can remove those rules if this process fails.
@@ -60,6 +60,7 @@ pub(crate) enum Request {
     },
     Start {
         node: i32,
+        overrides: Vec<(String, String)>,
     },
 }
 
@@ -81,8 +82,8 @@ impl Parent {
         Ok(serde_json::from_str(&line)?)
     }
 
-    fn call(&mut self, request: Request) -> io::Result<Response> {
-        self.0.get_mut().write_all((serde_json::to_string(&request)? + "\n").as_bytes())?;
+    fn call(&mut self, request: &Request) -> io::Result<Response> {
+        self.0.get_mut().write_all((serde_json::to_string(request)? + "\n").as_bytes())?;
         match self.receive()? {
             Response::Failed(reason) => Err(io::Error::other(reason)),
             response => Ok(response),
@@ -98,7 +99,7 @@ struct NodeOfParent {
 
 impl Supervisor for NodeOfParent {
     fn status(&self) -> Result<u32, Option<ExitStatus>> {
-        match self.parent.lock().call(Request::Status { node: self.node }) {
+        match self.parent.lock().call(&Request::Status { node: self.node }) {
             Ok(Response::Running { pid }) => Ok(pid),
             Ok(Response::Exited { wait_status }) => Err(wait_status.map(ExitStatus::from_raw)),
             _ => Err(None),
@@ -107,11 +108,12 @@ impl Supervisor for NodeOfParent {
 
     fn signal(&self, signal: Signal) {
         // This fails only if `up` has exited, which ends the node too.
-        let _ = self.parent.lock().call(Request::Signal { node: self.node, signal: signal.as_raw() });
+        let _ = self.parent.lock().call(&Request::Signal { node: self.node, signal: signal.as_raw() });
     }
 
-    fn start(&self) -> io::Result<()> {
-        self.parent.lock().call(Request::Start { node: self.node }).map(drop)
+    fn start(&self, overrides: &[(&str, String)]) -> io::Result<()> {
+        let overrides = overrides.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
+        self.parent.lock().call(&Request::Start { node: self.node, overrides }).map(drop)
     }
 }
 
@@ -146,7 +148,7 @@ pub(crate) async fn run(supervisor: u32) -> Outcome {
     };
 
     let server = Server::start(listener, options);
-    parent.call(Request::Serving { rule_owner: server.lab().rule_owner() }).map_err(Failure::error)?;
+    parent.call(&Request::Serving { rule_owner: server.lab().rule_owner() }).map_err(Failure::error)?;
     let parent = Arc::new(Mutex::new(parent));
     for (node, role, port) in settings.nodes {
         let http = Http::new(port).with_token(settings.http_token.as_deref());

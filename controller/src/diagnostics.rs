@@ -59,6 +59,11 @@ impl DiagnosticsService {
         collect::clients(&self.connections()).await
     }
 
+    /// Lists the fetcher threads of all brokers.
+    pub(crate) async fn fetchers(self) -> Value {
+        collect::fetchers(&self.connections()).await
+    }
+
     /// Collects the events of all nodes. `params` are those of the HTTP request.
     pub(crate) async fn timeline(self, params: &BTreeMap<String, String>) -> Value {
         serde_json::to_value(collect::timeline(&self.connections(), params).await).unwrap_or_default()

@@ -102,6 +102,7 @@ impl HttpHandler for ControllerHttpHandler {
                 Box::pin(async move { diagnostics.explain(Query::parse(&params)?).await })
             }
             DiagnosticQuery::Clients => Box::pin(async move { Ok(diagnostics.clients().await) }),
+            DiagnosticQuery::Fetchers => Box::pin(async move { Ok(diagnostics.fetchers().await) }),
             DiagnosticQuery::Timeline => Box::pin(async move { Ok(diagnostics.timeline(&params).await) }),
             DiagnosticQuery::SafeToStop => Box::pin(async move {
                 let verdict = diagnostics.safe_to_stop(&params).await.map_err(|error| error.to_string())?;

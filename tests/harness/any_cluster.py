@@ -168,7 +168,7 @@ class AnyCluster:
         else:
             config |= {"minikafka.cluster.id": "any", "minikafka.http.listen": http}
             if "authorizer.class.name" not in config:
-                config["minikafka.lab.faults.enable"] = "true"
+                config.setdefault("minikafka.lab.faults.enable", "true")
             role = config["process.roles"].replace("broker,controller", "node")
             command = [BINARY, role, "--config", write_properties(file, config)]
 

@@ -44,6 +44,7 @@ struct state {
     volatile int64_t is_stalled;
     volatile int64_t slow_percent;
     volatile int64_t max_delay_ms;
+    volatile int64_t bytes_per_s;
     char stalled_path[PATH_MAX];
 };
 
@@ -130,6 +131,20 @@ static void await_file(int file) {
     maybe_delay(path);
 }
 
+// Takes the time for which a write keeps the disk busy. The threads of a process share the disk.
+static void take_turn(int file, long written) {
+    static pthread_mutex_t disk = PTHREAD_MUTEX_INITIALIZER;
+    int64_t bytes_per_s = state->bytes_per_s;
+    if (!bytes_per_s || written <= 0) return;
+
+    char link[32], path[PATH_MAX] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    if (readlink(link, path, sizeof path - 1) <= 0 || !is_affected(path)) return;
+    pthread_mutex_lock(&disk);
+    usleep(written * 1000000 / bytes_per_s);
+    pthread_mutex_unlock(&disk);
+}
+
 #define STALLED(type, name, parameters, arguments, wait) \
     type name parameters {                               \
         wait;                                            \
@@ -139,7 +154,7 @@ static void await_file(int file) {
 STALLED(ssize_t, write, (int file, const void *bytes, size_t size), (file, bytes, size), await_file(file))
 STALLED(ssize_t, writev, (int file, const struct iovec *parts, int count), (file, parts, count), await_file(file))
 STALLED(ssize_t, pwrite64, (int file, const void *bytes, size_t size, off64_t at), (file, bytes, size, at),
-        await_file(file))
+        (await_file(file), take_turn(file, size)))
 STALLED(int, ftruncate64, (int file, off64_t size), (file, size), await_file(file))
 STALLED(int, fsync, (int file), (file), await_file(file))
 STALLED(int, fdatasync, (int file), (file), await_file(file))
@@ -194,6 +209,7 @@ static void on_system_call(int number, siginfo_t *info, void *context) {
     long returned =
         syscall(info->si_syscall, arguments[0], arguments[1], arguments[2], arguments[3], arguments[4], (long)PASS);
     *result = returned < 0 ? -errno : returned;
+    if (info->si_syscall == SYS_pwritev) take_turn(arguments[0], returned);
     errno = interrupted_errno;
 }
 

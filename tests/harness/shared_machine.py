@@ -18,6 +18,7 @@ class State(ctypes.Structure):
         ("is_stalled", ctypes.c_int64),
         ("slow_percent", ctypes.c_int64),
         ("max_delay_ms", ctypes.c_int64),
+        ("bytes_per_s", ctypes.c_int64),
         ("stalled_path", ctypes.c_char * PATH_MAX),
     )
 
@@ -76,6 +77,12 @@ class SharedMachine:
         self.state.max_delay_ms = max_delay_ms
         self.state.slow_percent = percent
 
+    def limit_disk(self, path: Path, bytes_per_s: int) -> None:
+        """Limits the appends of each process below this directory."""
+        self.state.stalled_path = os.fsencode(path.resolve())
+        self.state.bytes_per_s = bytes_per_s
+
     def resume_disk(self) -> None:
+        self.state.bytes_per_s = 0
         self.state.slow_percent = 0
         self.state.is_stalled = 0

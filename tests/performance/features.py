@@ -205,15 +205,6 @@ def record_rows() -> Iterator[Row]:
     """The commands that write and read records. An item is a record."""
     yield Row("produce", PRODUCE, KCAT_PRODUCE, is_published=True)
     yield Row("produce, 10 kB random", PRODUCE, KCAT_PRODUCE, "random", share=0.02, is_published=True)
-    large_batches = f"{PRODUCE} -X batch.size=1000000"
-    yield Row(
-        "produce, 10 kB random, kcat's batch.size",
-        large_batches,
-        KCAT_PRODUCE,
-        "random",
-        share=0.02,
-        is_published=True,
-    )
     keyed = f"{PRODUCE} -K '|'", f"{KCAT_PRODUCE} -K '|'", "keyed"
     yield Row("produce, keyed", *keyed)
     yield Row("produce, 1,000 partitions", *keyed, topic_flags="--partitions 1000")
@@ -292,7 +283,7 @@ def partition_rows() -> Iterator[Row]:
     """What describes or creates partitions. An item is a partition."""
     row = functools.partial(Row, topic_flags="--partitions $N", share=0.001, has_records=False)
     yield row("topic describe", "$M topic describe $T", "kcat -L -b $B -t $T")
-    for command in ("topic describe $T -o json", "offsets $T", "explain"):
+    for command in ("topic describe $T -o json", "offsets $T", "explain", "cluster fetchers", "events"):
         yield row(command.replace(" $T", ""), f"$M {command}")
     yield row("kafka-topics --describe", tool("kafka-topics", "--bootstrap-server $B --describe"))
     yield row("kafka-get-offsets", END_OFFSETS)

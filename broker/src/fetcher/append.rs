@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
 
 use minikafka_model::{ErrorCode, Offset, TopicPartition};
 use minikafka_proto::Malformed;
@@ -29,16 +28,15 @@ struct HeldAppend {
     leader_end: Offset,
 }
 
-/// Appends one response. The time from its creation to its drop counts as the fetcher's busy time.
+/// Appends one response.
 pub(super) struct Appender<'a> {
     fetcher: &'a Fetcher,
-    started: Instant,
     held: BTreeMap<TopicPartition, HeldAppend>,
 }
 
 impl<'a> Appender<'a> {
     pub(super) fn new(fetcher: &'a Fetcher) -> Appender<'a> {
-        Appender { fetcher, started: Instant::now(), held: BTreeMap::new() }
+        Appender { fetcher, held: BTreeMap::new() }
     }
 
     /// Passes one partition's data to its replica. Returns the partition's next step, or `None` if its
@@ -167,6 +165,5 @@ impl Drop for Appender<'_> {
             "held batches are appended before their response ends, but not those of {:?}",
             self.held.keys()
         );
-        self.fetcher.traffic.busy(self.started.elapsed());
     }
 }

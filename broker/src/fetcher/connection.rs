@@ -23,9 +23,10 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::call::{FetchCall, PING_INTERVAL};
 use super::inbox::Inbox;
-use super::messages::request_message;
+use super::messages::{is_announcement, leader_times, request_message};
 use super::state::{Fetcher, FetcherContext};
 use crate::faulty_link::FaultyLink;
+use crate::fetch_codec::record_bytes;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -205,7 +206,9 @@ impl LeaderConnection {
 
     /// Sends a request. If an injected fault delays it, `next_event` transmits it later.
     pub(super) fn send(&mut self, fetcher: &Fetcher, request: &SessionRequest) {
-        fetcher.traffic.record_request(fetcher.context.clock.mono());
+        let now = fetcher.context.clock.mono();
+        fetcher.traffic.record_request(now);
+        fetcher.traffic.times.lock().record_request(now, request.sequence);
         if let Some(request) = self.outbound.pass(request_message(request), Message::encoded_len) {
             self.transmit(fetcher, &request);
         }
@@ -243,28 +246,36 @@ impl LeaderConnection {
             tokio::task::yield_now().await;
         }
 
-        let response = loop {
+        let (response, now) = loop {
             let may_receive = !self.inbound.is_full();
-            tokio::select! {
+            let response = tokio::select! {
                 biased;
                 Some(change) = self.changes.next() => return Ok(change),
                 Some(bounds) = self.bounds.next() => return Ok(bounds),
-                request = poll_fn(|context| self.outbound.poll_next(context)) => self.transmit(fetcher, &request?),
-                response = poll_fn(|context| self.inbound.poll_next(context)) => break response?,
+                request = poll_fn(|context| self.outbound.poll_next(context)) => {
+                    self.transmit(fetcher, &request?);
+                    continue;
+                }
+                response = poll_fn(|context| self.inbound.poll_next(context)) => response?,
                 received = self.call.message(), if may_receive => {
                     let response = received.map_err(|error| StreamEnd::Lost(error.to_string()))?;
                     fetcher.traffic.expect_message();
-                    if let Some(response) = self.inbound.pass(response, Message::encoded_len) {
-                        break response;
-                    }
+                    let Some(response) = self.inbound.pass(response, Message::encoded_len) else { continue };
+                    response
                 }
                 () = poll_fn(|context| self.timer.poll_until(context, wake)) => return Ok(Event::Timer),
+            };
+
+            let now = fetcher.context.clock.mono();
+            let mut times = fetcher.traffic.times.lock();
+            times.record_message(now, response.sequence, response.times.map(leader_times));
+            if !is_announcement(&response) {
+                times.record_append(record_bytes(&response) as u64);
+                break (response, now);
             }
         };
 
-        fetcher
-            .traffic
-            .record_response(fetcher.context.clock.mono(), fetcher.context.settings.replica_fetch_wait);
+        fetcher.traffic.record_response(now, fetcher.context.settings.replica_fetch_wait);
         self.progress = Progress::now(&self.received, &self.call);
         if response.error_code != 0 {
             return Err(StreamEnd::Lost(format!(

@@ -1,7 +1,8 @@
 //! Converts between the follower's session types and the gRPC messages.
 
+use minikafka_explain::LeaderTimes;
 use minikafka_model::{ErrorCode, Offset, TopicPartition};
-use minikafka_proto::replica::{FetchPartition, FetchRequest, PartitionData, PartitionKey};
+use minikafka_proto::replica::{self, FetchPartition, FetchRequest, PartitionData, PartitionKey};
 use minikafka_proto::{Malformed, PartitionFetch};
 use minikafka_replication::{Divergence, FetchResponse, FetchState, SessionRequest};
 
@@ -49,4 +50,14 @@ pub(super) fn decode_partition(data: PartitionData) -> Result<FetchResponse, Mal
         log_start: Offset(data.log_start_offset),
         records: data.batches,
     })
+}
+
+/// Whether the message only marks the beginning of a response.
+pub(super) fn is_announcement(message: &replica::FetchResponse) -> bool {
+    !message.last && message.partitions.is_empty() && message.error_code == 0
+}
+
+pub(super) fn leader_times(times: replica::LeaderTimes) -> LeaderTimes {
+    let replica::LeaderTimes { waited_us, read_us, throttled_us, is_throttled, held_us, is_full } = times;
+    LeaderTimes { waited_us, read_us, throttled_us, is_throttled, held_us, is_full }
 }

@@ -7,21 +7,23 @@
 //! A hand-over does not wait for the old owner, which may still append until it reads its inbox. That is safe
 //! because the new owner starts a new fetch generation, and a replica ignores responses of earlier ones.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{JoinHandle, ThreadId};
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use minikafka_log_manager::SlowIo;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_node::block_on_thread;
+use minikafka_report::{BrokerFetchers, FetcherThread, Fetching};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::inbox::{Command, Inbox};
+use super::owners::{Isolation, Key, Running, Threads};
 use super::spread;
 use super::state::{Fetcher, FetcherContext};
 use crate::metrics::FetcherMetrics;
@@ -35,24 +37,10 @@ const START_BACKOFF: Duration = Duration::from_millis(500);
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The maximum number of *isolated* partitions, which have a thread of their own because their disk is slow.
 const MAX_ISOLATED: usize = 8;
-/// The same maximum for a partition whose operation is stuck (`stuck_work.rs`).
-const MAX_ISOLATED_IF_STUCK: usize = 64;
 /// How long a partition stays isolated after its last stall.
 const ISOLATION: Duration = Duration::from_secs(30);
-
-/// Identifies a fetcher thread.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
-    source: BrokerId,
-    index: usize,
-}
-
-impl Key {
-    /// Whether this is one of the `num.replica.fetchers` threads. Higher indexes are for isolated partitions.
-    fn is_shared(self) -> bool {
-        self.index < spread::MAX_THREADS
-    }
-}
+/// For how long the rate before a resize is compared with the present one.
+const EARLIER_APPENDS_KEPT_FOR: Duration = Duration::from_mins(10);
 
 /// Displays a thread's name in Kafka's metrics.
 #[derive(Debug, Clone, Copy)]
@@ -77,41 +65,6 @@ pub(crate) struct FetcherStatus {
     pub(crate) traffic: Arc<FetcherMetrics>,
     /// The thread exited unexpectedly.
     pub(crate) ended: bool,
-}
-
-/// The manager's handle to a thread.
-#[derive(Debug)]
-struct Running {
-    inbox: Arc<Inbox>,
-    traffic: Arc<FetcherMetrics>,
-    /// How many partitions it owns.
-    partitions: usize,
-    thread: JoinHandle<()>,
-}
-
-/// A partition's claim to a thread of its own.
-#[derive(Debug)]
-struct Isolation {
-    /// The index of the partition's own thread.
-    index: usize,
-    last_stall: Instant,
-}
-
-#[derive(Debug, Default)]
-struct Threads {
-    /// `num.replica.fetchers`: the most shared threads for each source.
-    per_source: usize,
-    running: BTreeMap<Key, Running>,
-    /// The owner of each partition.
-    assigned: BTreeMap<TopicPartition, Key>,
-    /// Partitions whose thread failed to start.
-    unassigned: BTreeSet<TopicPartition>,
-    /// Partitions with a slow disk.
-    isolated: BTreeMap<TopicPartition, Isolation>,
-    /// Threads that are stopping and have not been joined.
-    stopping: Vec<JoinHandle<()>>,
-    /// The broker is shutting down, so no thread may start.
-    stopped: bool,
 }
 
 /// The fetcher threads of this broker.
@@ -262,7 +215,10 @@ impl ReplicaFetcherManager {
     /// Applies `minikafka.replica.fetch.max.in.flight`. A thread that sees a new value reopens its stream.
     fn set_max_in_flight(&self, max_in_flight: usize) {
         if self.context.max_in_flight.swap(max_in_flight, Ordering::Relaxed) != max_in_flight {
-            self.threads.lock().running.values().for_each(|running| running.inbox.wake());
+            for running in self.threads.lock().running.values() {
+                running.traffic.times.lock().restart_figures(self.context.clock.mono());
+                running.inbox.wake();
+            }
         }
     }
 
@@ -320,7 +276,8 @@ impl ReplicaFetcherManager {
 
         let inbox = Arc::new(Inbox::default());
         let context = Arc::clone(&self.context);
-        let traffic = Arc::new(FetcherMetrics::default());
+        let traffic =
+            Arc::new(FetcherMetrics::new(context.clock.mono(), context.settings.replica_fetch_wait));
         let fetcher = Fetcher::new(context, key.source, key.index, Arc::clone(&inbox), Arc::clone(&traffic));
         let name = format!("fetcher-{}-{}", key.source, key.index);
 
@@ -342,6 +299,7 @@ impl ReplicaFetcherManager {
             return;
         }
         threads.per_source = per_source;
+        threads.restart_figures(self.context.clock.mono());
 
         let owners: Vec<(TopicPartition, Key)> =
             threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
@@ -443,6 +401,52 @@ impl ReplicaFetcherManager {
         self.threads.lock().running.iter().map(snapshot).collect()
     }
 
+    /// Describes the settings and the threads. The caller adds what this broker knows as a leader.
+    pub(crate) fn report(&self) -> BrokerFetchers {
+        let FetcherContext { settings, clock, max_in_flight, replicas, .. } = &*self.context;
+        let now = clock.mono();
+        let threads = self.threads.lock();
+        let assigned = threads.assigned.clone();
+        let earlier = threads.earlier_appends.filter(|(_, at)| now.since(*at) < EARLIER_APPENDS_KEPT_FOR);
+        let threads_per_leader = threads.per_source;
+        let mut described = BTreeMap::new();
+        for (key, Running { traffic, .. }) in &threads.running {
+            let Fetching { trouble: error, stopped: is_paused, .. } = traffic.snapshot(now);
+            let thread = FetcherThread {
+                leader: key.source,
+                index: key.index,
+                partitions: BTreeMap::new(),
+                error,
+                is_paused,
+                figures: traffic.figures(now),
+            };
+            described.insert(*key, thread);
+        }
+        // The replicas are locked without this lock.
+        drop(threads);
+
+        for (at, owner) in assigned {
+            let (Some(hosted), Some(thread)) = (replicas.get(at), described.get_mut(&owner)) else {
+                continue;
+            };
+            let lag = hosted.lock_if_free().and_then(|locked| locked.replica.status().lag);
+            thread
+                .partitions
+                .entry(hosted.topic.to_string())
+                .or_default()
+                .push((at.partition.0, lag.unwrap_or(0)));
+        }
+        BrokerFetchers {
+            threads_per_leader,
+            max_in_flight: max_in_flight.load(Ordering::Relaxed),
+            max_partition_bytes: settings.replica_fetch_max_bytes as u64,
+            max_response_bytes: settings.replica_fetch_response_max_bytes as u64,
+            threads: described.into_values().collect(),
+            earlier_appends: earlier.map(|(rate, _)| rate),
+            ..BrokerFetchers::default()
+        }
+    }
+
     /// Returns Kafka's name for the thread that fetches this partition, if any.
     pub(crate) fn thread_name(&self, at: TopicPartition) -> Option<ThreadName> {
         self.threads.lock().assigned.get(&at).map(|key| ThreadName(*key))
@@ -475,121 +479,5 @@ impl ReplicaFetcherManager {
                 tracing::error!("a fetcher thread has panicked");
             }
         }
-    }
-}
-
-impl Threads {
-    /// Sends a command to the owner of its partition.
-    fn send(&self, owner: Key, command: Command) {
-        debug_assert!(
-            self.running.contains_key(&owner),
-            "an owner must be running, but {command:?} goes to the stopped {owner:?}"
-        );
-        if let Some(running) = self.running.get(&owner) {
-            running.inbox.put(command);
-        }
-    }
-
-    /// Returns the key of the fetcher that runs on this OS thread, if any.
-    fn key_of(&self, thread: ThreadId) -> Option<Key> {
-        let (key, _) = self.running.iter().find(|(_, running)| running.thread.thread().id() == thread)?;
-        Some(*key)
-    }
-
-    /// Returns the index of the partition's isolated thread, or else a free index. `None` if all are taken.
-    fn isolation_index(&self, at: TopicPartition) -> Option<usize> {
-        if let Some(isolation) = self.isolated.get(&at) {
-            return Some(isolation.index);
-        }
-
-        let is_free = |index: &usize| self.isolated.values().all(|isolation| isolation.index != *index);
-        (spread::MAX_THREADS..spread::MAX_THREADS + MAX_ISOLATED_IF_STUCK).find(is_free)
-    }
-
-    /// Records the owner of a partition that has none. Two owners would keep invalidating each other's
-    /// fetches.
-    fn set_owner(&mut self, at: TopicPartition, owner: Key) {
-        let previous = self.assigned.insert(at, owner);
-        debug_assert!(
-            previous.is_none(),
-            "a partition has one fetcher at a time, but {at:?} has {previous:?} and {owner:?}"
-        );
-    }
-
-    /// Removes a partition from its thread, and stops the thread if it has no partitions left.
-    fn unassign(&mut self, at: TopicPartition, owner: Key) {
-        let previous = self.assigned.remove(&at);
-        debug_assert_eq!(previous, Some(owner), "only its owner gives up a partition: {at:?}");
-        self.send(owner, Command::Remove(at));
-
-        let Some(running) = self.running.get_mut(&owner) else { return };
-        running.partitions -= 1;
-        if running.partitions == 0 {
-            self.stop_thread(owner);
-        }
-    }
-
-    /// Tells a thread to stop. It may be blocked on the disk, so this does not wait for it.
-    fn stop_thread(&mut self, key: Key) {
-        debug_assert_eq!(
-            self.assigned.iter().find(|(_, owner)| **owner == key),
-            None,
-            "a fetcher hands over its partitions before it stops"
-        );
-        if let Some(running) = self.running.remove(&key) {
-            running.inbox.put(Command::Stop);
-            self.stopping.retain(|thread| !thread.is_finished());
-            self.stopping.push(running.thread);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use minikafka_model::{PartitionIndex, TopicId, Uuid};
-
-    use super::*;
-
-    const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
-    const OLD: Key = Key { source: BrokerId(1), index: 0 };
-    const NEW: Key = Key { source: BrokerId(2), index: 0 };
-
-    fn owned_by_old() -> Threads {
-        let thread = std::thread::spawn(|| {});
-        let running = Running { inbox: Arc::default(), traffic: Arc::default(), partitions: 1, thread };
-        let mut threads = Threads::default();
-        threads.running.insert(OLD, running);
-        threads.set_owner(AT, OLD);
-        threads
-    }
-
-    #[test]
-    fn handing_over_the_last_partition_stops_the_old_owner() {
-        let mut threads = owned_by_old();
-        let inbox = Arc::clone(&threads.running[&OLD].inbox);
-        threads.unassign(AT, OLD);
-        threads.set_owner(AT, NEW);
-        assert_eq!(inbox.take(), None);
-    }
-
-    #[test]
-    #[cfg(debug_assertions)]
-    #[should_panic(expected = "one fetcher at a time")]
-    fn a_second_owner_panics() {
-        owned_by_old().set_owner(AT, NEW);
-    }
-
-    #[test]
-    #[cfg(debug_assertions)]
-    #[should_panic(expected = "only its owner gives up")]
-    fn unassigning_from_another_thread_panics() {
-        owned_by_old().unassign(AT, NEW);
-    }
-
-    #[test]
-    #[cfg(debug_assertions)]
-    #[should_panic(expected = "before it stops")]
-    fn stopping_an_owner_panics() {
-        owned_by_old().stop_thread(OLD);
     }
 }

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use minikafka_explain::ThreadState;
 use minikafka_model::{BrokerId, Mono, Offset, TopicPartition};
 use minikafka_proto::replica::PartitionData;
 use minikafka_replication::{FetchLimits, FetchState, FollowerSession, Next, SessionRequest};
@@ -79,6 +80,20 @@ impl FetchSession {
     /// Returns the next time at which a backoff ends or the throttle must be checked.
     pub(super) fn next_wake(&self, now: Mono) -> Option<Mono> {
         self.session.next_wake(now).into_iter().chain(self.throttled.next_wake()).min()
+    }
+
+    /// What the thread does until the next event.
+    pub(super) fn state(&self) -> ThreadState {
+        if self.session.awaits_response() {
+            ThreadState::Waiting { is_throttled: self.throttled.next_wake().is_some() }
+        } else {
+            ThreadState::BackingOff
+        }
+    }
+
+    /// Whether partitions had to stay out of the last request because the follower throttle was used up.
+    pub(super) fn is_throttle_used_up(&self) -> bool {
+        self.throttled.is_used_up()
     }
 
     /// Holds the next request back until the response is complete.

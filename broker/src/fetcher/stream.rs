@@ -6,12 +6,14 @@
 //! several such cycles overlap.
 
 use minikafka_model::{Offset, TopicPartition};
+use minikafka_node::platform::current_thread_cpu;
 use minikafka_proto::replica::{FetchResponse, PartitionData};
 use minikafka_replication::Next;
 
 use super::append::Appender;
 use super::connection::{Event, LeaderConnection, StreamEnd};
 use super::inbox::Command;
+use super::received::ReceivedPartitions;
 use super::session::FetchSession;
 use super::state::Fetcher;
 
@@ -21,6 +23,8 @@ pub(super) struct LeaderStream {
     session: FetchSession,
     /// How many complete responses have arrived.
     response_count: u64,
+    /// What has arrived of the next one.
+    received: ReceivedPartitions,
 }
 
 impl LeaderStream {
@@ -34,7 +38,7 @@ impl LeaderStream {
             session.next_request(fetcher.context.clock.mono())
         })
         .await?;
-        Ok(LeaderStream { connection, session, response_count: 0 })
+        Ok(LeaderStream { connection, session, response_count: 0, received: ReceivedPartitions::default() })
     }
 
     /// Fetches until the stream ends or the thread stops. Also returns the number of responses received.
@@ -55,6 +59,7 @@ impl LeaderStream {
         while let Some(request) = self.session.next_request(now) {
             self.connection.send(fetcher, &request);
         }
+        fetcher.traffic.times.lock().enter(fetcher.context.clock.mono(), self.session.state());
         match self.connection.next_event(fetcher, self.session.next_wake(now)).await? {
             Event::Response(response) => self.handle_response(fetcher, response)?,
             Event::Bounds { partition, generation, bounds } => {
@@ -70,7 +75,8 @@ impl LeaderStream {
 
     /// Appends the records in one message. A large response has several messages, and `last` marks its end.
     fn handle_response(&mut self, fetcher: &Fetcher, response: FetchResponse) -> Result<(), StreamEnd> {
-        if response.last {
+        let is_last = response.last;
+        if is_last {
             self.session.response_complete();
             self.response_count += 1;
         } else {
@@ -83,6 +89,15 @@ impl LeaderStream {
 
         // Even if a partition was malformed, the held batches of the earlier partitions must be appended.
         self.append_held(&mut appender);
+
+        if is_last {
+            let fetch = std::mem::take(&mut self.received).summary(self.session.is_throttle_used_up());
+            fetcher.traffic.times.lock().record_fetch(
+                fetcher.context.clock.mono(),
+                fetch,
+                current_thread_cpu,
+            );
+        }
         result
     }
 
@@ -104,7 +119,13 @@ impl LeaderStream {
         if !is_current {
             return Ok(());
         }
-        if let Some(next) = appender.append(partition, data)? {
+        let has_records = !data.batches.is_empty();
+        let next = appender.append(partition, data)?;
+        if has_records {
+            self.received
+                .add(partition, matches!(next, Some(Next::Fetch(fetch)) if fetch.position < leader_end));
+        }
+        if let Some(next) = next {
             self.advance(partition, next, Some(leader_end));
         }
         Ok(())

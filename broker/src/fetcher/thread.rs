@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use minikafka_explain::ThreadState;
+use minikafka_node::platform::current_thread_cpu;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::StreamEnd;
@@ -38,6 +40,7 @@ impl Fetcher {
             if let Some(until) = faults.fetching_stopped() {
                 self.report("fetching is stopped by an injected fault");
                 self.traffic.set_paused(true);
+                self.traffic.times.lock().enter(self.context.clock.mono(), ThreadState::BackingOff);
                 tokio::select! {
                     () = sleep_until(Instant::from_std(until)) => {}
                     () = faults_changed => {}
@@ -48,6 +51,8 @@ impl Fetcher {
             self.traffic.set_paused(false);
 
             self.max_in_flight = self.context.max_in_flight.load(Ordering::Relaxed);
+            let connecting = ThreadState::Waiting { is_throttled: false };
+            self.traffic.times.lock().enter(self.context.clock.mono(), connecting);
             let end = match LeaderStream::open(&self).await {
                 Ok(stream) => {
                     self.report("opened a stream");
@@ -59,6 +64,7 @@ impl Fetcher {
                 }
                 Err(end) => end,
             };
+            self.traffic.times.lock().record_end_of_stream(self.context.clock.mono(), current_thread_cpu);
             if let StreamEnd::Stop = end {
                 continue;
             }

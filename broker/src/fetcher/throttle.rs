@@ -52,6 +52,8 @@ pub(super) struct ThrottleQueue {
     in_flight: BTreeSet<TopicPartition>,
     /// When to check next whether any waiting partition is no longer throttled.
     next_check: Mono,
+    /// Whether the last [`ThrottleQueue::release`] has found less than one full response in the throttle.
+    is_used_up: bool,
 }
 
 impl ThrottleQueue {
@@ -61,6 +63,7 @@ impl ThrottleQueue {
             waiting: Waiting::default(),
             in_flight: BTreeSet::new(),
             next_check: Mono(0),
+            is_used_up: false,
         }
     }
 
@@ -103,6 +106,7 @@ impl ThrottleQueue {
     pub(super) fn release(&mut self, now: Mono) -> VecDeque<TopicPartition> {
         let mut released = VecDeque::new();
         if self.waiting.is_empty() {
+            self.is_used_up &= !self.in_flight.is_empty();
             return released;
         }
 
@@ -118,6 +122,7 @@ impl ThrottleQueue {
         // The others take turns, as many at once as the available bytes allow.
         let available = self.context.replicas.follower_throttle.bucket.lock().available(now);
         let max_in_flight = available.div_ceil(self.context.settings.replica_fetch_max_bytes.max(1));
+        self.is_used_up = max_in_flight <= 1;
         while self.in_flight.len() < max_in_flight
             && let Some(at) = self.waiting.pop()
         {
@@ -125,6 +130,10 @@ impl ThrottleQueue {
             released.push_back(at);
         }
         released
+    }
+
+    pub(super) fn is_used_up(&self) -> bool {
+        self.is_used_up
     }
 
     /// When to call [`ThrottleQueue::release`] again, if any partition waits.

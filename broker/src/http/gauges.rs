@@ -1,5 +1,6 @@
 //! Computes the broker's gauges at scrape time, in one pass over the replicas.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use minikafka_model::Mono;
 use minikafka_model::metric::broker as metric;
 use minikafka_node::{Clock, Scrape};
 use minikafka_replication::{ReplicaStatus, RoleName};
+use minikafka_report::Activities;
 
 use crate::coordinator::{GroupCoordinator, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
@@ -133,11 +135,24 @@ impl Gauges {
         let mut dead_threads = 0;
         for thread in self.fetchers.snapshot() {
             dead_threads += usize::from(thread.ended);
-            let client = thread.name;
-            scrape.put(&metric::FETCHER_BYTES, &[&client, &thread.source], thread.traffic.bytes.get());
-            scrape.put(&metric::FETCHER_REQUESTS, &[&client, &thread.source], thread.traffic.requests.get());
-            let busy = Duration::from_nanos(thread.traffic.busy_ns.get());
-            scrape.seconds(&metric::FETCHER_BUSY, &[&client, &thread.source], busy);
+            let labels: [&dyn Display; 2] = [&thread.name, &thread.source];
+            scrape.put(&metric::FETCHER_BYTES, &labels, thread.traffic.bytes.get());
+            scrape.put(&metric::FETCHER_REQUESTS, &labels, thread.traffic.requests.get());
+            scrape.put(&metric::FETCHER_PARTITIONS, &labels, thread.partitions);
+
+            let now = self.clock.mono();
+            let figures = thread.traffic.figures(now);
+            scrape.seconds(&metric::FETCHER_BUSY, &labels, thread.traffic.times.lock().appending(now));
+            scrape.put(&metric::FETCHER_RATE, &labels, figures.bytes_per_s);
+            for (activity, percent) in Activities::<u8>::NAMES.iter().zip(figures.shares.values()) {
+                scrape.ratio(&metric::FETCHER_TIME, &[&thread.name, &thread.source, activity], percent);
+            }
+            if let Some(percent) = figures.cpu_percent {
+                scrape.ratio(&metric::FETCHER_CPU, &labels, percent);
+            }
+            if let Some(us) = figures.round_trip_us {
+                scrape.seconds(&metric::FETCHER_ROUND_TRIP, &labels, Duration::from_micros(us));
+            }
         }
         scrape.put(&metric::DEAD_THREADS, &[&REPLICA], dead_threads);
     }
@@ -198,7 +213,7 @@ fn put_replica(
     let log = hosted.try_lock().and_then(|core| {
         core.replica.log().map(|log| (log.size(), log.segment_count(), log.producers().entries().len()))
     });
-    let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
+    let labels: [&dyn Display; 2] = [&hosted.topic, &hosted.at.partition];
 
     sums.partitions += 1;
     match status.role {
@@ -258,7 +273,7 @@ fn put_leader(
     sums: &mut Sums,
     scrape: &mut Scrape,
 ) {
-    let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
+    let labels: [&dyn Display; 2] = [&hosted.topic, &hosted.at.partition];
     let state = image.partition(hosted.at);
     let assigned = state.map_or(0, |state| state.replicas.len());
     // Replicas that a reassignment is adding do not make a partition under-replicated.

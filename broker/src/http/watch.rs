@@ -6,9 +6,7 @@ use minikafka_model::{Mono, PartitionIndex, TopicPartition};
 use minikafka_node::net::host_port;
 use minikafka_report::{NodeDiagnostics, PartitionQuery};
 use minikafka_rpc::witness::address_faults;
-use minikafka_watch::{
-    BrokerReport, Fetcher, Led, Log, Metadata, NodeCondition, WatchRequest, partition_key,
-};
+use minikafka_watch::{BrokerReport, Led, Log, Metadata, NodeCondition, WatchRequest, partition_key};
 
 use crate::diagnostics::explain::{Explainer, late_followers};
 use crate::partition::Partition;
@@ -26,14 +24,6 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         let topic = image.topic_id(&query.topic)?;
         broker.partitions.get(TopicPartition { topic, partition: PartitionIndex(query.partition) })
     };
-    let fetchers = broker.fetchers.snapshot().into_iter().map(|thread| Fetcher {
-        source: thread.source.0,
-        index: thread.index,
-        partitions: thread.partitions,
-        bytes: thread.traffic.bytes.get(),
-        requests: thread.traffic.requests.get(),
-        busy_ns: thread.traffic.busy_ns.get(),
-    });
 
     let registration = image.broker(broker.id);
     let listener = registration.and_then(|it| it.inter_broker_listener(&settings.inter_broker_listener));
@@ -68,7 +58,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         partitions: request.evaluate(|it| Some(diagnostics(it))),
         logs: request.evaluate(|query| describe_log(&*hosted(query)?, now)),
         transactions: request.evaluate(|query| Some(broker.transaction_diagnostics(query))),
-        fetchers: fetchers.collect(),
+        fetcher_threads: request.led.then(|| broker.fetcher_report()),
         steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
         failed_writes: broker.diagnostics.clients.failed_writes(None),
         default_min_isr: defaults.min_insync_replicas,

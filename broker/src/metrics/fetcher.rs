@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use minikafka_explain::ThreadTimes;
 use minikafka_model::Mono;
 use minikafka_node::Count;
-use minikafka_report::Fetching;
+use minikafka_report::{Fetching, ThreadFigures};
 use parking_lot::Mutex;
 
 use crate::faulty_link::Transmissions;
@@ -26,8 +27,7 @@ pub(crate) struct FetcherMetrics {
     /// The bytes of records that were fetched.
     pub(crate) bytes: Count,
     pub(crate) requests: Count,
-    /// The time spent processing responses.
-    pub(crate) busy_ns: Count,
+    pub(crate) times: Mutex<ThreadTimes>,
     /// The bytes read from all of the thread's connections.
     pub(crate) received: Arc<Count>,
     /// The value of `received` when the wait for the current message began.
@@ -56,6 +56,11 @@ pub(crate) struct FetcherMetrics {
 }
 
 impl FetcherMetrics {
+    /// `fetch_wait` is `replica.fetch.wait.max.ms`.
+    pub(crate) fn new(now: Mono, fetch_wait: Duration) -> FetcherMetrics {
+        FetcherMetrics { times: Mutex::new(ThreadTimes::new(now, fetch_wait)), ..FetcherMetrics::default() }
+    }
+
     /// Records that a request is about to be sent.
     pub(crate) fn record_request(&self, now: Mono) {
         let previous = self.last_request.swap(now.0, Ordering::Relaxed);
@@ -94,11 +99,27 @@ impl FetcherMetrics {
     /// - Low bandwidth: more bytes have arrived than pings explain, so part of the response is here.
     /// - High latency: the previous response was slow too, and this wait is still below 1.5 times as long.
     fn is_response_under_way(&self, waited_ms: u64) -> bool {
-        let arrived = self.received.get().saturating_sub(self.received_at_wait_start.load(Ordering::Relaxed));
-        let is_arriving = arrived > PING_BYTES_PER_S * (1 + waited_ms / 1000) || self.transmissions.any();
+        let is_arriving = self.arrived_bytes(waited_ms) > 0 || self.transmissions.any();
 
         let previous_ms = self.slow_response_us.load(Ordering::Relaxed) / 1000;
         is_arriving || waited_ms < previous_ms + previous_ms / 2
+    }
+
+    /// The bytes of the next message that have arrived in a wait of `waited_ms`, beyond what pings explain.
+    fn arrived_bytes(&self, waited_ms: u64) -> u64 {
+        let arrived = self.received.get().saturating_sub(self.received_at_wait_start.load(Ordering::Relaxed));
+        arrived.saturating_sub(PING_BYTES_PER_S * (1 + waited_ms / 1000))
+    }
+
+    /// What the thread has done in the last few seconds.
+    pub(crate) fn figures(&self, now: Mono) -> ThreadFigures {
+        let waited = now.since(Mono(self.last_request.load(Ordering::Relaxed)));
+        let arrived = match self.transmissions.transmitted_bytes() {
+            _ if self.trouble.lock().is_some() => 0,
+            0 => self.arrived_bytes(waited.as_millis() as u64),
+            bytes => bytes,
+        };
+        self.times.lock().figures(now, arrived)
     }
 
     pub(crate) fn start_append(&self, now: Mono) {
@@ -144,10 +165,5 @@ impl FetcherMetrics {
             stopped: self.stopped.load(Ordering::Relaxed),
             trouble,
         }
-    }
-
-    /// Adds time spent processing a response.
-    pub(crate) fn busy(&self, span: Duration) {
-        self.busy_ns.add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX));
     }
 }

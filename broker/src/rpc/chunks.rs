@@ -4,6 +4,8 @@ use bytes::Bytes;
 use minikafka_model::batch::BatchHeader;
 use minikafka_proto::replica::{FetchResponse, PartitionData};
 
+use crate::fetch_codec::record_bytes;
+
 /// Maximum record bytes per message.
 pub(crate) const MAX_BYTES: usize = 1 << 20;
 
@@ -65,10 +67,6 @@ fn first_piece_len(buffer: &[u8]) -> usize {
         end += batch_len;
     }
     buffer.len()
-}
-
-fn record_bytes(message: &FetchResponse) -> usize {
-    message.partitions.iter().flat_map(|it| &it.batches).map(Bytes::len).sum()
 }
 
 #[cfg(test)]

@@ -125,6 +125,10 @@ impl PartitionReader {
         self.postponed.remove(&at);
     }
 
+    pub(super) fn has_postponed_reads(&self) -> bool {
+        !self.postponed.is_empty()
+    }
+
     /// Serves one turn of a partition. Returns `None` if the read continues in the background. When that read
     /// ends it wakes the stream, and the partition's next turn collects the result.
     pub(super) async fn read(&mut self, now: Mono, turn: Turn) -> Option<Outcome> {

@@ -17,7 +17,7 @@ use hyper::HeaderMap;
 use minikafka_explain::StreamTimes;
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_node::{Blocked, Direction, LazyTimer};
-use minikafka_proto::replica::{FetchRequest, FetchResponse, PartitionData};
+use minikafka_proto::replica::{FetchRequest, FetchResponse, LeaderTimes, PartitionData};
 use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
 use minikafka_replication::{
     FetchState, FollowerFetch, LeaderSession, SessionError, SessionRequest, StreamId,
@@ -31,12 +31,17 @@ use super::partition_reader::{LeaderContext, Rest, Turn};
 use super::response_body::send;
 use super::throttled_reader::ThrottledReader;
 use crate::faulty_link::FaultyLink;
-use crate::fetch_codec::{CodecError, MessageReader, encode};
+use crate::fetch_codec::{CodecError, MessageReader, encode, record_bytes};
 use crate::replica_manager::StreamWakes;
 
 /// Once this many bytes of records have been read, they are sent without waiting for the rest of the
 /// response.
 const MIN_PART_BYTES: usize = 512 << 10;
+/// A response with this many bytes of records is *announced* by a message without any. The follower then sees where
+/// the round trip ends and the transfer begins.
+const ANNOUNCED_BYTES: usize = 64 << 10;
+/// On a stream whose last turn has taken this long, every response with records is announced.
+const ANNOUNCED_TURN_US: u64 = 2000;
 
 /// A stream from one fetcher thread of a follower.
 pub(super) struct FollowerStream {
@@ -50,6 +55,11 @@ pub(super) struct FollowerStream {
     wakes: Arc<StreamWakes>,
     /// The timing of requests and responses, for `explain`.
     times: Arc<StreamTimes>,
+    /// How the time from the last message until `counted_until` was spent. The next message reports it.
+    unreported: LeaderTimes,
+    counted_until: Mono,
+    /// The sequence number of the last response that has begun to be sent.
+    begun_response: Option<u64>,
     /// The sending half of the call.
     responses: SendStream<Frame>,
     /// Applies injected faults to the requests. Without a fault they pass at once.
@@ -121,7 +131,20 @@ impl FollowerStream {
         let inbound = FaultyLink::new(&context.faults, peer.broker, Direction::In);
         let outbound = FaultyLink::new(&context.faults, peer.broker, Direction::Out);
 
-        FollowerStream { context, session, reader, stream, wakes, times, responses, inbound, outbound }
+        FollowerStream {
+            counted_until: context.clock.mono(),
+            context,
+            session,
+            reader,
+            stream,
+            wakes,
+            times,
+            unreported: LeaderTimes::default(),
+            begun_response: None,
+            responses,
+            inbound,
+            outbound,
+        }
     }
 
     /// Serves the stream until either end closes it, and then sends the reason as the call's gRPC status.
@@ -178,7 +201,9 @@ impl FollowerStream {
                 if is_due { Poll::Ready(Ok(Event::Wake)) } else { Poll::Pending }
             });
 
-            match event.await? {
+            let event = event.await?;
+            self.count_wait();
+            match event {
                 Event::Request(request) => self.handle_request(&request)?,
                 Event::Response(frame) => self.send(frame).await?,
                 Event::Wake => {}
@@ -187,6 +212,35 @@ impl FollowerStream {
                 self.session.wake(partition);
             }
         }
+    }
+
+    /// Counts the wait that has just ended, if a request has waited too.
+    fn count_wait(&mut self) {
+        let us = self.uncounted_us(self.context.clock.mono());
+        if self.session.current_sequence().is_none() {
+            return;
+        }
+
+        if self.reader.has_postponed_reads() {
+            self.unreported.read_us += us;
+        } else if self.reader.retry_at().is_some() {
+            self.unreported.throttled_us += us;
+        } else {
+            self.unreported.waited_us += us;
+        }
+    }
+
+    /// Returns the microseconds since the last call.
+    fn uncounted_us(&mut self, now: Mono) -> u64 {
+        now.0.saturating_sub(std::mem::replace(&mut self.counted_until, now).0)
+    }
+
+    /// Takes the times for a message that has been read just now. Also returns the duration of the last turn.
+    fn take_times(&mut self, now: Mono) -> (LeaderTimes, u64) {
+        self.unreported.read_us += self.uncounted_us(now);
+        let (held_us, turn_us) = self.times.held_and_turn_us(now);
+        let is_throttled = self.reader.take_has_throttled();
+        (LeaderTimes { held_us, is_throttled, ..std::mem::take(&mut self.unreported) }, turn_us)
     }
 
     /// Polls for a response whose injected delay is over, and then for the follower's next request.
@@ -254,16 +308,13 @@ impl FollowerStream {
             }
             self.times.set_responses_overlap(self.session.responses_overlap());
             let queued = self.session.queued_responses();
-            self.times.record_response(self.context.clock.mono(), queued.all, queued.in_sync);
+            let now = self.context.clock.mono();
+            let (times, turn_us) = self.take_times(now);
+            self.times.record_response(now, queued.all, queued.in_sync);
 
             let partitions = response.unsent;
-            self.send_messages(FetchResponse {
-                sequence,
-                partitions,
-                last: true,
-                ..FetchResponse::default()
-            })
-            .await?;
+            let last = FetchResponse { sequence, partitions, last: true, ..FetchResponse::default() };
+            self.send_messages(last, LeaderTimes { is_full: queued.all > 0, ..times }, turn_us).await?;
         }
     }
 
@@ -318,14 +369,33 @@ impl FollowerStream {
     async fn send_unsent(&mut self, response: &mut PartialResponse) -> Result<(), StreamEnd> {
         let sequence = self.session.current_sequence().expect("a response is built for a request");
         let partitions = response.take_unsent();
-        self.times.record_part(self.context.clock.mono());
-        self.send_messages(FetchResponse { sequence, partitions, ..FetchResponse::default() }).await
+        let now = self.context.clock.mono();
+        let (times, turn_us) = self.take_times(now);
+        self.times.record_part(now);
+        self.send_messages(FetchResponse { sequence, partitions, ..FetchResponse::default() }, times, turn_us)
+            .await
     }
 
-    async fn send_messages(&mut self, response: FetchResponse) -> Result<(), StreamEnd> {
-        for message in messages(response) {
+    /// Sends a response, or a part of one. Its first message reports the `times`.
+    async fn send_messages(
+        &mut self,
+        response: FetchResponse,
+        mut times: LeaderTimes,
+        turn_us: u64,
+    ) -> Result<(), StreamEnd> {
+        let sequence = response.sequence;
+        let begins_response = self.begun_response.replace(sequence) != Some(sequence);
+        let bytes = record_bytes(&response);
+        let may_take_long = bytes >= ANNOUNCED_BYTES || (bytes > 0 && turn_us >= ANNOUNCED_TURN_US);
+        let announcement = FetchResponse { sequence, ..FetchResponse::default() };
+        let announcement = if begins_response && may_take_long { Some(announcement) } else { None };
+
+        for mut message in announcement.into_iter().chain(messages(response)) {
+            message.times = Some(std::mem::take(&mut times));
             self.send_through_faults(encode(message)).await?;
         }
+        // The time for sending is the network's.
+        self.counted_until = self.context.clock.mono();
         Ok(())
     }
 

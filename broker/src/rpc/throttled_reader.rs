@@ -21,6 +21,8 @@ pub(super) struct ThrottledReader {
     context: Arc<LeaderContext>,
     reader: PartitionReader,
     delayed: Option<Delayed>,
+    /// Whether the leader throttle has shortened a read since [`ThrottledReader::take_has_throttled`].
+    has_throttled: bool,
 }
 
 /// The partitions that have records to send while the leader throttle is used up.
@@ -32,7 +34,17 @@ struct Delayed {
 
 impl ThrottledReader {
     pub(super) fn new(context: Arc<LeaderContext>) -> ThrottledReader {
-        ThrottledReader { reader: PartitionReader::new(Arc::clone(&context)), context, delayed: None }
+        let reader = PartitionReader::new(Arc::clone(&context));
+        ThrottledReader { reader, context, delayed: None, has_throttled: false }
+    }
+
+    pub(super) fn has_postponed_reads(&self) -> bool {
+        self.reader.has_postponed_reads()
+    }
+
+    /// Whether the leader throttle keeps records back, or has done so since the last call.
+    pub(super) fn take_has_throttled(&mut self) -> bool {
+        std::mem::take(&mut self.has_throttled) || self.delayed.is_some()
     }
 
     /// Discards the postponed read of a partition that has left the fetch session.
@@ -73,6 +85,7 @@ impl ThrottledReader {
         let is_used_up = allowed_bytes == 0;
 
         let limit = &mut turn.fetch.limit;
+        let is_shortened = allowed_bytes < limit.max_bytes;
         limit.max_bytes = limit.max_bytes.min(allowed_bytes);
         if is_used_up {
             // Otherwise the first batch would be read although it exceeds the limit.
@@ -89,6 +102,7 @@ impl ThrottledReader {
             }
         }
         if !in_sync && leaves_records_unsent(outcome.served) {
+            self.has_throttled |= is_shortened;
             replicas.deliver(&hosted, move |replica, out| replica.follower_throttled(now, follower, out));
         }
 

@@ -14,6 +14,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use minikafka_model::IncarnationId;
+use minikafka_model::config::keys;
 use minikafka_node::{
     Clock, DirLock, DirectoryReplaced, Faults, HistoryThread, HttpAccess, HttpHandler, HttpThread, IoMonitor,
     NodeSecurity, OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread, platform, spawn_named,
@@ -124,6 +125,7 @@ impl Broker {
         // from any successor with a `force-registration` file (`is_forced`).
         let forced_over = minikafka_node::forced_over(&settings.config)?;
 
+        set_initial_faults(&settings)?;
         let io = IoMonitor::with_faults(SLOW_APPEND, Arc::clone(&settings.fault_table));
         let (disk, dir_lock) = crate::log_dir::lock(&settings)?;
         let logs = crate::log_dir::open(&settings, &disk, Arc::clone(&io), clock.mono())?;
@@ -430,6 +432,19 @@ fn start_http(
     // The routes that inject faults are served only if the settings enable them.
     let faults = settings.faults.then(|| Arc::clone(&settings.fault_table));
     Ok(Some(HttpThread::start(address, access, handler, faults, stop.clone())?))
+}
+
+/// Injects the faults of `minikafka.lab.faults.initial`.
+fn set_initial_faults(settings: &BrokerSettings) -> Result<(), SettingsError> {
+    let key = keys::MINIKAFKA_LAB_FAULTS_INITIAL;
+    let Some(json) = settings.config.get(key) else { return Ok(()) };
+    let invalid = |why: String| SettingsError(format!("{}: {why}", key.name()));
+    if !settings.faults {
+        return Err(invalid(format!("needs {}=true", keys::MINIKAFKA_LAB_FAULTS_ENABLE.name())));
+    }
+
+    let faults: Vec<_> = serde_json::from_str(json).map_err(|error| invalid(error.to_string()))?;
+    faults.into_iter().try_for_each(|fault| settings.fault_table.set(fault).map(drop).map_err(invalid))
 }
 
 /// Writes the process id and the bound addresses to the ready file, if one is configured.

@@ -1,24 +1,28 @@
 //! The arguments of `minikafka cluster`.
 
 use clap::{Args, Subcommand, value_parser};
-use minikafka_command::Connection;
+use minikafka_command::{Connection, Output};
+
+use super::QueryTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
     /// Show the cluster id, the brokers and each node's version
     Info(ClusterInfo),
+    Fetchers(ClusterFetchers),
     Balance(ClusterBalance),
     Drain(ClusterDrain),
     Remove(ClusterRemove),
 }
 
 impl Cluster {
-    pub(crate) fn connection(&self) -> &Connection {
+    pub(crate) fn connection(&self) -> Option<&Connection> {
         match self {
-            Cluster::Info(args) => &args.connection,
-            Cluster::Balance(args) => &args.options.connection,
-            Cluster::Drain(args) => &args.options.connection,
-            Cluster::Remove(args) => &args.options.connection,
+            Cluster::Info(args) => Some(&args.connection),
+            Cluster::Fetchers(_) => None,
+            Cluster::Balance(args) => Some(&args.options.connection),
+            Cluster::Drain(args) => Some(&args.options.connection),
+            Cluster::Remove(args) => Some(&args.options.connection),
         }
     }
 }
@@ -27,6 +31,33 @@ impl Cluster {
 pub(crate) struct ClusterInfo {
     #[command(flatten)]
     pub(crate) connection: Connection,
+}
+
+/// Show what each fetcher thread spends its time on, and what limits a follower that is behind
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The figures cover the last 5 seconds, or up to 30 if fetches are slow. A thread's time is:
+  IDLE      caught up, waiting for new records
+  TRIP      waiting for the round trip to the leader
+  READ      waiting for the leader to read the records
+  RECEIVE   receiving the records
+  APPEND    checking and appending them
+  THROTTLE  held back by a replication throttle
+  BACKOFF   without a working stream, or waiting after an error
+
+Examples:
+  minikafka cluster fetchers
+  minikafka cluster fetchers -v -b localhost:9092"
+)]
+pub(crate) struct ClusterFetchers {
+    /// List the partitions of each thread
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
+    #[command(flatten)]
+    pub(crate) target: QueryTarget,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
 }
 
 /// Spread replicas and leaders evenly over racks and brokers, with the fewest moves.

@@ -29,7 +29,9 @@ pub(crate) use admin::{
 };
 pub(crate) use chaos::Chaos;
 pub(crate) use check::{Check, Guarantee};
-pub(crate) use cluster::{Cluster, ClusterBalance, ClusterDrain, ClusterInfo, ClusterRemove, MoveOptions};
+pub(crate) use cluster::{
+    Cluster, ClusterBalance, ClusterDrain, ClusterFetchers, ClusterInfo, ClusterRemove, MoveOptions,
+};
 pub(crate) use explain::{Clients, Events, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{
@@ -529,6 +531,7 @@ impl Command {
             Command::Explain(args) => return args.output,
             Command::Events(args) => return args.output,
             Command::Clients(args) => return args.output,
+            Command::Cluster(Cluster::Fetchers(args)) => return args.output,
             Command::Check(args) => return args.output,
             Command::Wait(args) => return args.output(),
             Command::Bench(args) => return args.output(),
@@ -582,7 +585,7 @@ impl Command {
             Command::Produce(args) => &args.connection,
             Command::Consume(args) => &args.connection,
             Command::Group(args) => args.connection(),
-            Command::Cluster(args) => args.connection(),
+            Command::Cluster(args) => args.connection()?,
             Command::ApiVersions(args) => &args.connection,
         };
         Some(connection)

@@ -7,11 +7,13 @@ use minikafka_client::{
     Client, ConfigEntry, ConfigResource, ConfigSource, EligibleLeaders, Error, PartitionView,
     TopicDescription, TopicView,
 };
+use minikafka_command::partition_rows::PartitionRows;
 use minikafka_command::reassignment::join;
 use minikafka_command::{Brokers, Failure, Outcome, Output, connect, errln, print_line, printable};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use minikafka_report::controller_contact::{self, ControllerContact};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::args::TopicDescribe;
 
@@ -31,6 +33,13 @@ impl TopicWithConfigs {
     fn min_isr(&self) -> Option<usize> {
         let entry = self.configs.iter().find(|entry| entry.name == "min.insync.replicas")?;
         entry.value.as_ref()?.parse().ok()
+    }
+
+    /// The partitions that the filter selects.
+    fn shown(&self, filter: &Filter<'_>) -> PartitionRows<'_> {
+        let min_isr = self.min_isr();
+        let partitions = self.topic.partitions.values().filter(|it| filter.shows(it, min_isr)).collect();
+        PartitionRows { partitions, eligible: self.eligible.as_ref() }
     }
 
     /// Every value that does not come from the built-in defaults, as in Kafka's tool.
@@ -63,12 +72,16 @@ async fn frozen_warning(brokers: &Brokers) -> Option<String> {
 }
 
 async fn print_topics(args: &TopicDescribe, client: &Client) -> Outcome {
-    let cluster = client.admin().describe_all_topics().await?;
-    let live: BTreeSet<BrokerId> = cluster.brokers.keys().copied().collect();
-    let names: Vec<String> = match args.topics.names().as_slice() {
-        [] => cluster.topics.into_keys().collect(),
-        names => names.to_vec(),
-    };
+    let mut names = args.topics.names();
+    let mut live = BTreeSet::new();
+    // The metadata of all topics takes long in a large cluster.
+    if names.is_empty() || args.unavailable {
+        let cluster = client.admin().describe_all_topics().await?;
+        live.extend(cluster.brokers.into_keys());
+        if names.is_empty() {
+            names.extend(cluster.topics.into_keys());
+        }
+    }
     let topics = match names.as_slice() {
         [] => Vec::new(),
         names => client.admin().describe_topic_partitions(names, MAX_PARTITIONS_PER_RESPONSE).await?,
@@ -106,8 +119,8 @@ fn print(topics: &[TopicWithConfigs], filter: &Filter<'_>, output: Output) -> Ou
             if text.is_empty() { Ok(()) } else { print_line(&text) }
         }
         Output::Json => {
-            let topics: Vec<Value> = topics.iter().map(|described| topic_json(described, filter)).collect();
-            print_line(&json!({"schema": 1, "topics": topics}).to_string())
+            let topics = topics.iter().map(|described| topic_json(described, filter)).collect();
+            print_line(&serde_json::to_string(&TopicsJson { schema: 1, topics }).map_err(Failure::error)?)
         }
     }
 }
@@ -127,7 +140,7 @@ async fn configs(client: &Client, topic: &str) -> Outcome<Vec<ConfigEntry>> {
 /// Selects the partitions to print.
 struct Filter<'a> {
     args: &'a TopicDescribe,
-    /// The brokers in the cluster's metadata. A partition whose leader is not among them is unavailable.
+    /// With `--unavailable`: the brokers in the cluster's metadata. A partition whose leader is not among them is unavailable.
     live: BTreeSet<BrokerId>,
 }
 
@@ -161,11 +174,7 @@ fn replication_factor(topic: &TopicView) -> usize {
 /// out.
 fn topic_text(described: &TopicWithConfigs, filter: &Filter<'_>) -> String {
     let mut text = if filter.is_active() { String::new() } else { topic_line(described) };
-    for partition in described.topic.partitions.values() {
-        if filter.shows(partition, described.min_isr()) {
-            text.push_str(&partition_line(described, partition));
-        }
-    }
+    text += &described.shown(filter).text(&described.topic.name);
     text
 }
 
@@ -182,57 +191,35 @@ fn topic_line(described: &TopicWithConfigs) -> String {
     )
 }
 
-fn partition_line(described: &TopicWithConfigs, partition: &PartitionView) -> String {
-    let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
-    let (elr, last_known) = match &described.eligible {
-        Some(all) => {
-            let leaders = all.get(&partition.index).cloned().unwrap_or_default();
-            (join(&leaders.elr), join(&leaders.last_known))
-        }
-        None => ("N/A".to_owned(), "N/A".to_owned()),
-    };
-    format!(
-        "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: {elr}\t\
-         LastKnownElr: {last_known}\n",
-        described.topic.name,
-        partition.index,
-        join(&partition.replicas),
-        join(&partition.isr),
-    )
+/// The output of `-o json`.
+#[derive(Serialize)]
+struct TopicsJson<'a> {
+    schema: u8,
+    topics: Vec<TopicJson<'a>>,
 }
 
-fn topic_json(described: &TopicWithConfigs, filter: &Filter<'_>) -> Value {
+#[derive(Serialize)]
+struct TopicJson<'a> {
+    configs: BTreeMap<&'a str, &'a str>,
+    id: Option<String>,
+    min_isr: Option<usize>,
+    name: &'a str,
+    partition_count: usize,
+    partitions: Box<RawValue>,
+    replication_factor: usize,
+}
+
+fn topic_json<'a>(described: &'a TopicWithConfigs, filter: &Filter<'_>) -> TopicJson<'a> {
     let topic = &described.topic;
-    let partitions: Vec<Value> = topic
-        .partitions
-        .values()
-        .filter(|partition| filter.shows(partition, described.min_isr()))
-        .map(|partition| partition_json(described, partition))
-        .collect();
-    json!({
-        "name": topic.name,
-        "id": topic.id.map(|id| id.to_string()),
-        "partition_count": topic.partitions.len(),
-        "replication_factor": replication_factor(topic),
-        "min_isr": described.min_isr(),
-        "configs": described.non_default_configs().collect::<BTreeMap<&str, &str>>(),
-        "partitions": partitions,
-    })
-}
-
-fn partition_json(described: &TopicWithConfigs, partition: &PartitionView) -> Value {
-    let list = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Vec<i32>>();
-    let eligible = described.eligible.as_ref().and_then(|all| all.get(&partition.index));
-    json!({
-        "elr": eligible.map(|leaders| list(&leaders.elr)),
-        "last_known_elr": eligible.map(|leaders| list(&leaders.last_known)),
-        "partition": partition.index.0,
-        "leader": partition.leader.map(|id| id.0),
-        "leader_epoch": partition.leader_epoch.map(|epoch| epoch.0),
-        "replicas": list(&partition.replicas),
-        "isr": list(&partition.isr),
-        "offline": list(&partition.offline),
-    })
+    TopicJson {
+        configs: described.non_default_configs().collect(),
+        id: topic.id.map(|id| id.to_string()),
+        min_isr: described.min_isr(),
+        name: &topic.name,
+        partition_count: topic.partitions.len(),
+        partitions: described.shown(filter).json(),
+        replication_factor: replication_factor(topic),
+    }
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
             headers: &args.header,
             trace_id,
             offset_output: args.verbose.then_some(args.connection.output),
+            has_batch_size: args.connection.cluster.target()?.has_setting("batch.size"),
         };
 
         let mut extra = Vec::new();

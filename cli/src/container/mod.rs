@@ -180,7 +180,7 @@ impl LabLink {
 /// Starts the node, forwards signals to it and reaps children. Returns the container's exit code.
 async fn supervise(node: NodeProcess, lab: Option<LabLink>, mut signals: Signals) -> io::Result<u8> {
     let node = Arc::new(node);
-    node.start()?;
+    node.start(&[])?;
     let agent = lab.map(|LabLink { server, id, role, http }| {
         let agent = Agent::new(http, Some(node.clone()));
         tokio::spawn(serve_agent(Arc::clone(&agent), id, role, server));

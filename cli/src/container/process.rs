@@ -104,10 +104,13 @@ impl Supervisor for NodeProcess {
     ///
     /// The node gets its own process group. Otherwise it would receive Ctrl-C from both the terminal and this
     /// process, and a second signal makes it exit immediately.
-    fn start(&self) -> io::Result<()> {
+    fn start(&self, overrides: &[(&str, String)]) -> io::Result<()> {
         let mut command = self.program.command();
         command.args(["--config", "/dev/stdin"]);
         command.arg(format!("--mounted={}", self.file_name));
+        for (key, value) in overrides {
+            command.arg("-X").arg(format!("{key}={value}"));
+        }
         // `--supervisor` makes the node get a SIGTERM when this process dies. Leave it out for process 1,
         // whose death makes the kernel kill the whole container anyway. A SIGTERM just before that would let
         // the node request a controlled shutdown, so `docker kill` would not look like a crash.

@@ -85,7 +85,7 @@ impl Snapshot {
         match (self.time_until(&node["returns_at_ms"]), node["state"].as_str()) {
             (Some(left), Some("paused")) => parts.push(format!("resumes in {left}")),
             (Some(left), _) => parts.push(format!("starts in {left}")),
-            (None, Some("exited")) => parts = vec!["down until it is started".to_owned()],
+            (None, Some("exited")) => parts.push("down until it is started".to_owned()),
             (None, _) => {}
         }
         parts.join("; ")

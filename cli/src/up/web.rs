@@ -248,7 +248,11 @@ impl UiSupervisor {
         let cluster = &self.cluster;
         match request {
             Request::Serving { rule_owner } => changes.rule_owner = Some(rule_owner),
-            Request::Start { node } => cluster.start(cluster.node(node)?, &[])?,
+            Request::Start { node, overrides } => {
+                let overrides =
+                    Vec::from_iter(overrides.iter().map(|(key, value)| (key.as_str(), value.clone())));
+                cluster.start(cluster.node(node)?, &overrides)?;
+            }
             Request::Status { node } => {
                 let node = cluster.node(node)?;
                 return Ok(match cluster.pid(node) {

@@ -249,7 +249,7 @@ impl Accumulator {
         size: usize,
         now: impl FnOnce() -> Instant,
     ) -> (Delivery, bool) {
-        let batch_size = self.rules.batch_size;
+        let batch_size = self.rules.batch_size_for(size);
         let key = QueueKey { partition, topic: record.topic.clone() };
         let queue = self.queues.entry(key).or_insert_with(Queue::new);
         let mut wake_sender = false;
@@ -289,7 +289,7 @@ impl Accumulator {
         topic: &TopicView,
         size: usize,
     ) -> PartitionIndex {
-        let batch_size = self.rules.batch_size;
+        let batch_size = self.rules.batch_size_for(size);
         let backlog = |partition| {
             let queue = self.queues.get(&QueueKey { partition, topic: record.topic.clone() });
             queue.map_or_else(Backlog::default, |queue| Backlog {

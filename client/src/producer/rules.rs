@@ -14,6 +14,9 @@ pub struct ProducerOptions {
     pub waits_in_line: bool,
     /// Even with `retries=0`, a record that was not sent waits for a reachable leader, as in the Java client.
     pub waits_for_leader: bool,
+    /// A batch may exceed `batch.size` until it has this many records, up to a quarter of `max.request.size`. Large
+    /// records would otherwise need one request each.
+    pub min_batch_records: usize,
 }
 
 /// A copy of the producer's settings.
@@ -38,6 +41,12 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
+    /// The size at which a batch of records of `record_size` is full.
+    pub(crate) fn batch_size_for(&self, record_size: usize) -> usize {
+        let for_records = record_size.saturating_mul(self.options.min_batch_records);
+        self.batch_size.max(for_records.min(self.max_request_size / 4))
+    }
+
     pub(crate) fn of(config: &ClientConfig) -> Rules {
         Rules {
             acks: config.acks,

@@ -141,6 +141,11 @@ impl FollowerSession {
         self.entries.is_empty()
     }
 
+    /// Whether any request is in flight.
+    pub fn awaits_response(&self) -> bool {
+        self.outstanding > 0
+    }
+
     /// The partitions of the session.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         self.entries.keys().copied()

@@ -17,7 +17,10 @@ use minikafka_report::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::cause::Cause;
 use crate::examined::ExaminedPartition;
+use crate::fetchers::Bottleneck;
+use crate::fetchers::limit::Remedy;
 use crate::partition_evidence::{Partition, TopicEvidence};
 use crate::statement::{Doubt, Problem};
 use crate::subject::{AddressFailure, EvidenceKind, Product, Subject};
@@ -55,6 +58,8 @@ pub struct Evidence {
     pub clients: Vec<ClientEvidence>,
     /// One entry for each broker that reports it.
     pub disks: Vec<DiskEvidence>,
+    /// What limits each follower that is behind.
+    pub bottlenecks: Vec<Bottleneck>,
     pub topics: BTreeMap<String, TopicEvidence>,
     /// What the brokers remember of their replicas.
     pub histories: Vec<ReplicaHistory>,
@@ -122,6 +127,18 @@ pub struct Gap {
 impl Evidence {
     pub(crate) fn has_dropped_records(&self, topic: &str) -> bool {
         self.histories.iter().any(|it| it.topic == topic && !it.losses.is_empty())
+    }
+
+    /// What the threads of these followers show about a fault or finding with this `code`. If they show a remedy
+    /// for each follower, that replaces the general fix of the catalog.
+    pub(crate) fn bottlenecks_of(&self, code: Cause, followers: &[BrokerId]) -> Option<Vec<&Bottleneck>> {
+        let is_about_speed =
+            matches!(code, Cause::FollowerSlow | Cause::FollowerDiskSlow | Cause::ReplicaFallingBehind);
+        if !is_about_speed || followers.is_empty() {
+            return None;
+        }
+        let known = || self.bottlenecks.iter().filter(|it| it.remedy != Remedy::Unknown);
+        followers.iter().map(|id| known().find(|it| it.follower == *id)).collect()
     }
 
     /// Whether the problem only delays a write briefly.

@@ -39,6 +39,7 @@ mod election;
 mod evidence;
 mod examined;
 mod failed_writes;
+mod fetchers;
 mod finding;
 mod findings;
 mod group;
@@ -70,6 +71,7 @@ mod subject;
 mod survey;
 mod symptom;
 mod text;
+mod thread_times;
 mod trace;
 mod verdict;
 mod view;
@@ -82,6 +84,7 @@ pub use delay::brief_delay;
 pub use diagnose::diagnose;
 pub use evidence::{AdvertisedAddress, BootstrapServer, Evidence, Gap, Watch};
 pub use examined::{ExaminedPartition, examine};
+pub use fetchers::{Bottleneck, FetcherList, ListedPartition, ListedThread, WordedBottleneck, list_fetchers};
 pub use findings::{
     Findings, Incident, IncidentTranslation, NotChecked, Remark, Severity, Translation, WordedFinding,
 };
@@ -104,11 +107,12 @@ pub use silence::{Heartbeats, heartbeats_of, is_heard_by_replica, is_silence_con
 pub use stability::{Stability, diagnose_stability};
 pub use stage::Stage;
 pub use statement::{BlockingTransaction, Doubt, Problem, TransactionStatus, Unchecked};
-pub use stream_times::StreamTimes;
+pub use stream_times::{LeaderTimes, StreamTimes};
 pub use subject::{AddressFailure, EvidenceKind, Product, Subject};
 pub use survey::{RegisteredBroker, Survey};
 pub use symptom::{Complaint, Suspect, Symptom};
 pub use text::{Text, Wording, some_names};
+pub use thread_times::{FetchSummary, ThreadState, ThreadTimes};
 pub use trace::{BatchEnd, Trace, TraceEntry, merge_trace};
 pub use verdict::{Outcome, Source, Verdict};
 pub use view::SLOW_APPEND_MS;

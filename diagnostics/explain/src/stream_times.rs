@@ -1,5 +1,5 @@
 //! Measures a follower's fetch stream on the leader, so that `explain` can estimate how long a write waits
-//! for that follower.
+//! for that follower, and the follower can tell the leader's time from the network's.
 //!
 //! A follower's next request acknowledges the previous response. The time from a response to that request is
 //! called a *turn*. The *window* is the number of requests that the follower keeps in flight.
@@ -19,6 +19,23 @@ const MAX_READ_US: u64 = 10_000;
 /// The newest value in a moving average has the weight `1 / SMOOTHING`.
 const SMOOTHING: u64 = 8;
 
+/// How a leader has spent the time since its previous message on a stream, in microseconds. For the rest of that
+/// time it had no request, or could not send.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LeaderTimes {
+    /// It held a request, and had no records to send.
+    pub waited_us: u64,
+    pub read_us: u64,
+    /// It held a request, and its throttle was used up.
+    pub throttled_us: u64,
+    /// Whether its throttle has kept records out of the message.
+    pub is_throttled: bool,
+    /// Whether partitions with records have to wait for a later response.
+    pub is_full: bool,
+    /// The time since the request arrived. With several in flight, that reaches back beyond the previous message.
+    pub held_us: u64,
+}
+
 /// The times of one stream. One thread records, and any may read.
 #[derive(Debug, Default)]
 pub struct StreamTimes(Mutex<State>);
@@ -31,8 +48,8 @@ struct State {
     last_response: u64,
     /// The follower's limit on requests in flight.
     window: usize,
-    /// The requests that the leader has received, and not responded to yet.
-    held_requests: usize,
+    /// The arrival times of the requests that the leader has not responded to yet, oldest first.
+    held_requests: VecDeque<u64>,
     /// See [`StreamTimes::set_responses_overlap`].
     responses_overlap: bool,
     /// If a response is still being sent in parts: when its first part left.
@@ -40,7 +57,7 @@ struct State {
     /// The send times of the responses that no request has followed yet, oldest first.
     responses: VecDeque<u64>,
     /// The duration of the last completed turn.
-    turnaround: u64,
+    turnaround: Option<u64>,
     /// The moving average of a turn plus the leader's time to read the records.
     mean_fetch: u64,
     /// How many responses it takes to serve the partitions that did not fit in the last one.
@@ -72,10 +89,11 @@ impl StreamTimes {
         let state = &mut *self.state();
         let previous_us = std::mem::replace(&mut state.last_request, now.0);
         state.max_bytes = max_bytes;
-        state.held_requests += 1;
+        state.held_requests.push_back(now.0);
         if let Some(responded) = state.responses.pop_front() {
-            state.turnaround = now.0.saturating_sub(responded);
-            let fetch = state.turnaround + responded.saturating_sub(previous_us).min(MAX_READ_US);
+            let turn_us = now.0.saturating_sub(responded);
+            state.turnaround = Some(turn_us);
+            let fetch = turn_us + responded.saturating_sub(previous_us).min(MAX_READ_US);
             state.mean_fetch = (state.mean_fetch * (SMOOTHING - 1) + fetch) / SMOOTHING;
         }
     }
@@ -99,7 +117,7 @@ impl StreamTimes {
     /// `queued_in_sync` for those of them that are in sync.
     pub fn record_response(&self, now: Mono, queued: usize, queued_in_sync: usize) {
         let state = &mut *self.state();
-        state.held_requests = state.held_requests.saturating_sub(1);
+        state.held_requests.pop_front();
         let sent = state.first_part.take().unwrap_or(now.0);
         let previous_us = std::mem::replace(&mut state.last_response, sent);
         if state.responses_overlap && state.responses.is_empty() {
@@ -111,12 +129,22 @@ impl StreamTimes {
         // the leader does not hold, but at least the number of unacknowledged responses. The response to an
         // extra request is followed by a request only if it has records to acknowledge.
         let unacknowledged = if state.responses_overlap { 2 } else { 1 };
-        while state.responses.len() > state.window.saturating_sub(state.held_requests).max(unacknowledged) {
+        while state.responses.len()
+            > state.window.saturating_sub(state.held_requests.len()).max(unacknowledged)
+        {
             state.responses.pop_front();
         }
         state.queued_responses = queued as u64;
         state.queued_in_sync_responses.rotate_right(1);
         state.queued_in_sync_responses[0] = queued_in_sync as u64;
+    }
+
+    /// The microseconds since the oldest request without a response arrived, and those of the last turn. That
+    /// is `u64::MAX` until a turn has completed.
+    pub fn held_and_turn_us(&self, now: Mono) -> (u64, u64) {
+        let state = self.state();
+        let held_us = state.held_requests.front().map_or(0, |arrived| now.0.saturating_sub(*arrived));
+        (held_us, state.turnaround.unwrap_or(u64::MAX))
     }
 
     /// Marks the stream as closed.
@@ -135,7 +163,7 @@ impl StreamTimes {
         let stream = StreamDiagnostics {
             open: !state.closed,
             asked_ms_ago: now.0.saturating_sub(state.last_request) / 1000,
-            turn_ms: state.turnaround.max(current_turn_us) / 1000,
+            turn_ms: state.turnaround.unwrap_or(0).max(current_turn_us) / 1000,
         };
         let pace = StreamPace {
             awaits_request: oldest_sent.is_some(),

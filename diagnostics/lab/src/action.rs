@@ -169,7 +169,7 @@ impl Action {
 
     /// Checks that the action is well formed, and that its nodes exist and are in a state that allows it.
     pub fn validate(&self, view: &View) -> Result<(), ActionError> {
-        use ActionKind::{Heal, Kill, Restart, Resume, Start, Stop};
+        use ActionKind::{Heal, Kill, Restart, Resume, SlowDisk, SlowLink, Start, Stop};
         self.validate_fields()?;
 
         let is_fault = !self.faults().is_empty();
@@ -187,6 +187,7 @@ impl Action {
         let problem = match (self.action, view.nodes[&id].state) {
             (Heal | Restart, _) | (Start, State::Exited | State::Stopping) => return Ok(()),
             (Start | Resume, State::Silent) | (Resume | Kill | Stop, State::Paused) => return Ok(()),
+            (SlowDisk | SlowLink, State::Exited) => return Ok(()),
             (_, State::Exited) => text!("is not running; start it first", "未运行，请先启动它"),
             (_, State::Paused) => text!("is paused; resume it first", "已暂停，请先恢复它"),
             (Start, _) => text!("is already running", "已在运行"),

@@ -24,7 +24,7 @@ use crate::action::{Action, ActionKind};
 use crate::link_load::{LinkLoad, least_write_ms};
 use crate::observed::Process;
 use crate::prediction::{Condition, Prediction, Status};
-use crate::view::{Node, PartitionRow, State, Timers, View, Window};
+use crate::view::{Fault, Node, PartitionRow, State, Timers, View, Window};
 use crate::write::{Acks, ProducerConfig, Write};
 
 /// The time allowed for committing a change and observing it.
@@ -123,8 +123,10 @@ fn apply(mut node: Node, action: &Action) -> Node {
             (ActionKind::Resume, _) | (ActionKind::Heal, State::Paused) => State::Running,
             (_, state) => state,
         };
-        if matches!(action.action, ActionKind::Heal | ActionKind::Start | ActionKind::Restart) {
-            node.faults.clear();
+        match action.action {
+            ActionKind::Heal => node.faults.clear(),
+            ActionKind::Start | ActionKind::Restart => node.faults.retain(Fault::outlasts_restart),
+            _ => {}
         }
         node.faults.retain(|fault| !action.replaces(fault));
         node.faults.extend(action.faults());

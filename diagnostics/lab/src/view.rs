@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_explain::{ListedThread, WordedBottleneck};
 use minikafka_explain::{TransactionStatus, Verdict};
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
 use minikafka_report::FailedWrites;
+use minikafka_report::{Activities, ThreadFigures};
 use minikafka_watch::{Partition, Raft, partition_key};
 use serde::{Deserialize, Serialize};
 
@@ -207,7 +209,13 @@ pub struct Node {
     /// The number of partitions that the node leads.
     pub leads: usize,
     pub raft: Option<Raft>,
-    pub fetchers: Vec<FetcherRate>,
+    pub fetchers: Vec<FetcherRow>,
+    /// The broker's `num.replica.fetchers`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fetchers_per_leader: Option<usize>,
+    /// What limits the broker as a follower, if it is behind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bottleneck: Option<WordedBottleneck>,
     pub faults: Vec<Fault>,
 }
 
@@ -260,14 +268,34 @@ impl Link {
     }
 }
 
+/// One fetcher thread of a node.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct FetcherRate {
+pub struct FetcherRow {
+    /// The leader that it fetches from.
     pub source: i32,
     pub index: usize,
     pub partitions: usize,
+    pub lag: u64,
     pub bytes_per_s: u64,
-    pub requests_per_s: u64,
-    pub busy_percent: u64,
+    pub round_trip_us: Option<u64>,
+    pub cpu_percent: Option<u8>,
+    pub shares: Activities<u8>,
+}
+
+impl From<&ListedThread> for FetcherRow {
+    fn from(thread: &ListedThread) -> FetcherRow {
+        let ThreadFigures { bytes_per_s, round_trip_us, cpu_percent, shares, .. } = thread.figures;
+        FetcherRow {
+            source: thread.leader.0,
+            index: thread.index,
+            partitions: thread.partitions.len(),
+            lag: thread.lag,
+            bytes_per_s,
+            round_trip_us,
+            cpu_percent,
+            shares,
+        }
+    }
 }
 
 /// A fault that is injected into a node.
@@ -301,6 +329,11 @@ impl Fault {
     /// Whether the fault delays or limits replication instead of blocking it.
     pub fn slows_link(&self) -> bool {
         self.kind == "replication" && (self.delay_ms > 0 || self.bytes_per_s.is_some())
+    }
+
+    /// Whether the fault is a slow link or a slow disk. Those belong to the machine, and not to the process.
+    pub fn outlasts_restart(&self) -> bool {
+        self.slows_link() || (self.kind == "disk" && self.delay_ms > 0)
     }
 
     /// The one controller that the fault is limited to.

@@ -13,6 +13,7 @@ mod client_problems;
 pub mod controller_contact;
 mod disk_evidence;
 mod events;
+mod fetchers;
 mod group;
 pub mod history;
 mod log_evidence;
@@ -37,6 +38,9 @@ pub use client_evidence::{ClientEvidence, ClientRefusal, MissingTopic, Reading, 
 pub use client_problems::{FailedWrites, ThrottledClient, Throttling};
 pub use disk_evidence::{DiskEvidence, StrayDirectories, WaitingWork};
 pub use events::{Change, Event, EventKind, EventsQuery, GapCause, HistoryGap, LabAction, NodeEvents};
+pub use fetchers::{
+    Activities, AppendRate, BrokerFetchers, ByteRate, FetcherThread, FollowerLag, ThreadFigures,
+};
 pub use group::CoordinatorDiagnostics;
 pub use log_evidence::{
     CleanupSettings, CompactionSettings, IsrDepartures, LogEvidence, LogPosition, OffsetSample, RecordAges,

@@ -25,6 +25,8 @@ pub enum BrokerQuery {
     ///
     /// Release 0.8.0 requires the value `true`. This one ignores it, and accepts `null` too.
     Clients(Option<bool>),
+    /// Returns [`BrokerFetchers`](crate::BrokerFetchers).
+    Fetchers,
     /// Returns [`CoordinatedGroups`] with the broker's groups. `group` selects one group, and `topic` selects
     /// those that read that topic.
     Groups { group: Option<String>, topic: Option<String> },

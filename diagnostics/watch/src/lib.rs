@@ -22,7 +22,7 @@ use minikafka_model::config::keys::topic::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_E
 use minikafka_model::config::{Resolved, TopicKey};
 use minikafka_model::group::GroupSummary;
 use minikafka_report::{
-    AddressFault, FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics,
+    AddressFault, BrokerFetchers, FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics,
 };
 pub use replica_histories::ReplicaHistories;
 use serde::{Deserialize, Serialize};
@@ -147,7 +147,12 @@ pub struct BrokerReport {
     /// The log of each watched partition that has a replica on this broker.
     pub logs: BTreeMap<String, Log>,
     pub transactions: BTreeMap<String, TransactionDiagnostics>,
-    pub fetchers: Vec<Fetcher>,
+    /// The broker's fetcher threads, if the request has set `led`.
+    #[serde(default)]
+    pub fetcher_threads: Option<BrokerFetchers>,
+    /// The UI server of release 0.8.0 requires the field.
+    #[serde(skip_deserializing)]
+    pub fetchers: [u8; 0],
     /// The broker's steps of the requested trace.
     pub steps: Vec<Step>,
     pub failed_writes: Vec<FailedWrites>,
@@ -196,18 +201,7 @@ pub struct Log {
     pub isr_check_in_ms: Option<u64>,
 }
 
-/// The cumulative counters of a fetcher thread.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Fetcher {
-    pub source: i32,
-    pub index: usize,
-    pub partitions: usize,
-    pub bytes: u64,
-    pub requests: u64,
-    pub busy_ns: u64,
-}
-
-/// What a node reports in its role as a controller.
+/// What a node reports in its role as a controller./// What a node reports in its role as a controller.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ControllerReport {
     /// The controller id.
@@ -255,6 +249,9 @@ pub struct Metadata {
     /// The rack of each broker that has one.
     #[serde(default)]
     pub racks: BTreeMap<i32, String>,
+    /// The id of each topic, by its name.
+    #[serde(default)]
+    pub topic_ids: BTreeMap<String, String>,
     pub partitions: Vec<Partition>,
     /// The topics that override a default.
     pub overrides: TopicOverrides,
@@ -337,6 +334,7 @@ impl Metadata {
             unfenced,
             shutting_down,
             racks: image.brokers().values().filter_map(|it| Some((it.id.0, it.rack.clone()?))).collect(),
+            topic_ids: image.topics_by_name().map(|it| (it.name.to_string(), it.id.to_string())).collect(),
             partitions,
             overrides,
         })

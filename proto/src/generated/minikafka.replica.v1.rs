@@ -141,6 +141,31 @@ pub struct FetchResponse {
     pub error_code: i32,
     #[prost(string, tag = "5")]
     pub message: ::prost::alloc::string::String,
+    /// absent from 0.8.0
+    #[prost(message, optional, tag = "6")]
+    pub times: ::core::option::Option<LeaderTimes>,
+}
+/// How the leader has spent the time since its previous message, in microseconds. The first message of a large or
+/// slow response has nothing else, so that the follower can tell the round trip from the transfer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderTimes {
+    /// it held a request, and had no records to send
+    #[prost(uint64, tag = "1")]
+    pub waited_us: u64,
+    #[prost(uint64, tag = "2")]
+    pub read_us: u64,
+    /// it held a request, and its throttle was used up
+    #[prost(uint64, tag = "3")]
+    pub throttled_us: u64,
+    /// its throttle has kept records out of this message
+    #[prost(bool, tag = "4")]
+    pub is_throttled: bool,
+    /// since this request arrived
+    #[prost(uint64, tag = "5")]
+    pub held_us: u64,
+    /// partitions with records had to wait for a later response
+    #[prost(bool, tag = "6")]
+    pub is_full: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaOffsetsRequest {

@@ -7,7 +7,7 @@
 use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use minikafka_storage::Disk;
@@ -330,7 +330,8 @@ impl Faults {
     }
 
     /// Waits for as long as `bytes` of replication take at [`Faults::link_rate`], or until that limit ends.
-    pub async fn transmit(&self, peer: i32, direction: Direction, mut bytes: u64) {
+    /// Meanwhile it adds the bytes that have passed to `progress`.
+    pub async fn transmit(&self, peer: i32, direction: Direction, mut bytes: u64, progress: &AtomicU64) {
         while bytes > 0 {
             let now = tokio::time::Instant::now();
             let reserve = |rate: &mut LinkRate| rate.reserve(direction, bytes, now);
@@ -340,6 +341,7 @@ impl Faults {
             if turn.ends_at > now {
                 tokio::time::sleep_until(turn.ends_at).await;
             }
+            progress.fetch_add(turn.bytes, Ordering::Relaxed);
         }
     }
 
@@ -585,7 +587,7 @@ mod tests {
 
         let begun = tokio::time::Instant::now();
         let seconds = async |peer, direction, bytes| {
-            faults.transmit(peer, direction, bytes).await;
+            faults.transmit(peer, direction, bytes, &AtomicU64::default()).await;
             begun.elapsed().as_secs_f64().round()
         };
         let took = tokio::join!(
@@ -609,7 +611,9 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(3)).await;
             faults.clear(None);
         };
-        tokio::join!(faults.transmit(2, Direction::Out, 1 << 20), clear);
+        let progress = AtomicU64::default();
+        tokio::join!(faults.transmit(2, Direction::Out, 1 << 20, &progress), clear);
+        assert!((300..=305).contains(&progress.into_inner()));
         assert_eq!(begun.elapsed().as_secs(), 3);
     }
 

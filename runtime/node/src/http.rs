@@ -34,6 +34,8 @@ pub enum DiagnosticQuery {
     Trace,
     /// `/v1/clients`: the clients of all brokers.
     Clients,
+    /// `/v1/fetchers`: the fetcher threads of all brokers.
+    Fetchers,
     /// `/v1/timeline`: the events of all nodes.
     Timeline,
     /// `/health/safe-to-stop`: what stopping a node would lose. The result has the flags `safe` and
@@ -97,6 +99,7 @@ This is the HTTP server of one minikafka node. It is neither a Kafka listener no
 /v1/events              its recent events
 /v1/explain?topic=NAME  what would happen to a write now
 /v1/clients             the clients of all brokers
+/v1/fetchers            the fetcher threads of all brokers
 /v1/timeline            the fencings, elections and refusals of all nodes
 /v1/trace?id=ID         the steps of a traced write
 ";
@@ -243,6 +246,10 @@ fn read_only_routes() -> Router<Shared> {
         .route(
             "/v1/clients",
             get(async |state, params| diagnose(DiagnosticQuery::Clients, state, params).await),
+        )
+        .route(
+            "/v1/fetchers",
+            get(async |state, params| diagnose(DiagnosticQuery::Fetchers, state, params).await),
         )
         .route(
             "/v1/timeline",

@@ -100,6 +100,11 @@ impl Scrape {
         self.sample(metric, labels, Value::Float(span.as_secs_f64()));
     }
 
+    /// Adds a percentage as a ratio between 0 and 1.
+    pub fn ratio(&mut self, metric: &'static Metric, labels: &[&dyn fmt::Display], percent: u8) {
+        self.sample(metric, labels, Value::Float(f64::from(percent) / 100.0));
+    }
+
     /// Adds a histogram, unless it is empty.
     pub fn times(&mut self, metric: &'static Metric, labels: &[&dyn fmt::Display], times: &Times) {
         if let Kind::Times(unit) = metric.kind

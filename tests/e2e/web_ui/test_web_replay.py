@@ -61,7 +61,7 @@ def test_a_recording_shows_the_state_at_each_time(page):
     load(page, rec.incident())
     expect(page.locator("#health")).to_contain_text("healthy")
     expect(page.locator("#groups td")).to_contain_text(["billing", "Stable", "2", "14"])
-    expect(page.locator("#fetchers td")).to_have_text(["1 → 3 #0", "1", "2.5 MB/s", "40", "35%"])
+    expect(page.locator("#fetchers td")).to_have_text(["1 → 3 #0", "1", "–", "2.5 MB/s", "Unknown wait 65%"])
     expect(button(page, "Break Broker 1")).to_be_disabled()
 
     seek(page, 8)

@@ -19,6 +19,7 @@ mod input;
 mod member;
 mod observe;
 mod output;
+pub mod partition_rows;
 mod permission;
 pub mod reassignment;
 pub mod records;

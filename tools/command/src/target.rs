@@ -113,6 +113,12 @@ pub struct Target {
 }
 
 impl Target {
+    /// Whether a flag or a configuration file sets this key of the client.
+    pub fn has_setting(&self, key: &str) -> bool {
+        let mut lines = self.files.iter().flat_map(|file| &file.lines);
+        self.set.iter().any(|(name, _)| name == key) || lines.any(|(_, name, _)| name == key)
+    }
+
     /// Applies the order to the flags, the environment and the working directory.
     pub(crate) fn of(flags: &ClusterFlags) -> Outcome<Self> {
         Self::resolve(flags, &|name| std::env::var_os(name), Path::new(DATA_DIR))

@@ -17,7 +17,7 @@ use crate::tool::{Stop, err};
 const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.ConfigException";
 
 pub(crate) const JAVA_PRODUCER: ProducerOptions =
-    ProducerOptions { waits_in_line: false, waits_for_leader: true };
+    ProducerOptions { waits_in_line: false, waits_for_leader: true, min_batch_records: 0 };
 
 /// The error for `--bootstrap-controller`: minikafka's controllers serve only gRPC.
 pub(crate) const NO_KAFKA_CONTROLLER: &str =

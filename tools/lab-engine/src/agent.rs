@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use minikafka_cluster::{Cluster, Http, HttpError, Node, Signal};
 use minikafka_lab::view::Fault;
-use minikafka_lab::{Action, ActionKind, Process};
+use minikafka_lab::{Action, ActionKind, ObservedNode, Process};
+use minikafka_model::config::keys::MINIKAFKA_LAB_FAULTS_INITIAL;
 use minikafka_report::LabAction;
 use minikafka_request_rules::{ClientFaults, ClientFaultsReport};
 use minikafka_watch::{Report, WatchRequest};
@@ -17,6 +18,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::injected_faults::{FaultRequest, LastingFaults};
 
 /// How long a node may take to respond to a poll.
 pub const POLL_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -30,8 +33,8 @@ pub trait Supervisor: Send + Sync {
     fn status(&self) -> Result<u32, Option<ExitStatus>>;
     /// Signals the process if it is running.
     fn signal(&self, signal: Signal);
-    /// Starts a new process after the previous one has exited.
-    fn start(&self) -> io::Result<()>;
+    /// Starts a new process after the previous one has exited. `overrides` are settings for that process alone.
+    fn start(&self, overrides: &[(&str, String)]) -> io::Result<()>;
 }
 
 /// A node of a local cluster.
@@ -49,8 +52,8 @@ impl Supervisor for Child {
         self.cluster.signal(&self.node, signal);
     }
 
-    fn start(&self) -> io::Result<()> {
-        self.cluster.start(&self.node, &[]).map_err(io::Error::other)
+    fn start(&self, overrides: &[(&str, String)]) -> io::Result<()> {
+        self.cluster.start(&self.node, overrides).map_err(io::Error::other)
     }
 }
 
@@ -60,7 +63,18 @@ pub(crate) struct Reply<T> {
     pub(crate) process: Option<Process>,
     /// The time until the lab resumes or starts the process, if it will.
     pub(crate) returns_in_ms: Option<u64>,
+    /// The faults that a new process would start with.
+    #[serde(default)]
+    pub(crate) lasting_faults: Vec<minikafka_watch::Fault>,
     pub(crate) result: Result<T, String>,
+}
+
+impl<T> Reply<T> {
+    /// Stores when the process returns and with which faults, for a reply that arrived at `now`.
+    pub(crate) fn describe(&self, node: &mut ObservedNode, now: u64) {
+        node.returns_at = self.returns_in_ms.map(|left| now + left);
+        node.lasting_faults = self.lasting_faults.iter().map(|fault| Fault::reported(fault, now)).collect();
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -75,17 +89,6 @@ enum AgentError {
     Start(#[from] io::Error),
     #[error(transparent)]
     Http(#[from] HttpError),
-}
-
-#[derive(Serialize)]
-struct FaultRequest {
-    kind: String,
-    peer: String,
-    action: &'static str,
-    delay_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    bytes_per_s: Option<u64>,
-    for_ms: u64,
 }
 
 /// The response to `GET /v1/faults`.
@@ -106,6 +109,7 @@ pub struct Agent {
     http: Http,
     supervisor: Option<Arc<dyn Supervisor>>,
     state: Mutex<State>,
+    lasting_faults: Mutex<LastingFaults>,
 }
 
 #[derive(Default)]
@@ -126,7 +130,7 @@ struct State {
 impl Agent {
     /// Creates an agent. Without a supervisor, it cannot signal or start the node's process.
     pub fn new(http: Http, supervisor: Option<Arc<dyn Supervisor>>) -> Arc<Self> {
-        Arc::new(Self { http, supervisor, state: Mutex::default() })
+        Arc::new(Self { http, supervisor, state: Mutex::default(), lasting_faults: Mutex::default() })
     }
 
     /// Prepares for shutdown: rejects further actions, resumes the process and clears the lab's faults.
@@ -163,7 +167,9 @@ impl Agent {
 
     fn reply<T>(&self, process: Option<Process>, result: Result<T, String>) -> Reply<T> {
         let left = self.state.lock().returns_at.map(|at| at.saturating_duration_since(Instant::now()));
-        Reply { process, returns_in_ms: left.map(|left| left.as_millis() as u64), result }
+        let lasting_faults =
+            self.lasting_faults.lock().remaining().iter().map(FaultRequest::listed).collect();
+        Reply { process, returns_in_ms: left.map(|left| left.as_millis() as u64), lasting_faults, result }
     }
 
     /// Polls the node for a report.
@@ -221,7 +227,11 @@ impl Agent {
         }
 
         let process = if is_supervised { self.process() } else { None };
+        if action.action == Heal {
+            self.lasting_faults.lock().clear();
+        }
         match (action.action, process) {
+            (SlowDisk | SlowLink, Some(Process::Exited(_))) => self.lasting_faults.lock().add(action),
             (SlowDisk | StopFetching | Cut, _) => self.inject(action).await?,
             (SlowLink, _) => {
                 self.inject(action).await?;
@@ -284,8 +294,14 @@ impl Agent {
     }
 
     fn start(&self) -> io::Result<()> {
-        *self.state.lock() = State::default();
-        self.supervisor.as_ref().map_or(Ok(()), |supervisor| supervisor.start())
+        let faults = self.lasting_faults.lock().remaining();
+        *self.state.lock() = State { has_faults: !faults.is_empty(), ..State::default() };
+
+        let mut overrides = Vec::new();
+        if !faults.is_empty() {
+            overrides.push((MINIKAFKA_LAB_FAULTS_INITIAL.name(), serde_json::to_string(&faults)?));
+        }
+        self.supervisor.as_ref().map_or(Ok(()), |supervisor| supervisor.start(&overrides))
     }
 
     /// Starts the node again in the background, `delay_ms` after its process has exited.
@@ -315,27 +331,14 @@ impl Agent {
 
     /// Sets the action's faults through the node's fault API.
     async fn inject(&self, action: &Action) -> Result<(), AgentError> {
-        let effect = match action.action {
-            ActionKind::SlowDisk => "slow",
-            ActionKind::SlowLink => "delay",
-            ActionKind::StopFetching => "stop",
-            _ => "drop",
-        };
-        for fault in action.faults() {
-            let request = FaultRequest {
-                kind: fault.kind,
-                peer: fault.peer,
-                action: effect,
-                delay_ms: fault.delay_ms,
-                bytes_per_s: fault.bytes_per_s,
-                for_ms: action.duration_ms(),
-            };
+        for request in FaultRequest::of(action) {
             match self.http.set_fault(&request).await {
                 Ok(_) => self.state.lock().has_faults = true,
                 Err(HttpError::Status { status: 404, .. }) => return Err(AgentError::FaultsDisabled),
                 Err(error) => return Err(error.into()),
             }
         }
+        self.lasting_faults.lock().add(action);
         Ok(())
     }
 

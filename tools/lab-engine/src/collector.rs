@@ -52,10 +52,12 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
             request.questions = state.watched();
             request.trace = state.trace.map(|id| id.to_string());
         }
-        let Reply { process, returns_in_ms, result } = link.watch(&request).await;
-
-        let mut result = result.and_then(|report| confirm_sender(id, report));
+        let reply = link.watch(&request).await;
         let now = hub.now();
+        reply.describe(hub.lock().observed.nodes.entry(id).or_default(), now);
+
+        let Reply { process, result, .. } = reply;
+        let mut result = result.and_then(|report| confirm_sender(id, report));
         let has_failed = result.is_err();
         if let Ok(report) = &mut result {
             restarted = request.incarnation != report.incarnation;
@@ -68,7 +70,6 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
             let mut state = hub.lock();
             state.lag_is_outdated |= request.led;
             state.observed.update(now, id, process, result);
-            state.observed.nodes.entry(id).or_default().returns_at = returns_in_ms.map(|left| now + left);
             if !has_failed {
                 state.observed.nodes.entry(id).or_default().requested_at = Some(started);
             }

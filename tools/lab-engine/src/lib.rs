@@ -19,6 +19,7 @@ mod error;
 mod events;
 mod headlines;
 mod hub;
+mod injected_faults;
 mod lab;
 mod lag;
 mod link;

@@ -121,7 +121,7 @@ async fn call<T: DeserializeOwned>(slot: &Slot, request: &impl Serialize, limit:
     };
     timeout(limit, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {
         let reason = format!("its container does not respond ({error}); start or unpause it with Docker");
-        Reply { process: None, returns_in_ms: None, result: Err(reason) }
+        Reply { process: None, returns_in_ms: None, lasting_faults: Vec::new(), result: Err(reason) }
     })
 }
 

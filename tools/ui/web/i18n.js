@@ -85,8 +85,7 @@ export function interval(window) {
 }
 
 /** @param {number} bytes */
-export const byteRate = (bytes) =>
-  bytes < 1e6 ? `${count(bytes / 1e3)} kB/s` : `${count(bytes / 1e6)} MB/s`;
+export const byteRate = (bytes) => `${size(bytes)}/s`;
 
 /** @param {number} time */
 export const clock = (time) => new Date(time).toTimeString().slice(0, 8);

@@ -99,6 +99,11 @@ export async function startProducer() {
 
 export const stopProducer = () => change("DELETE", "lab/producer");
 
+/** @param {number} broker @param {number} threads */
+export async function setFetchers(broker, threads) {
+  if (await change("PUT", "lab/fetchers", { broker, threads })) update({ fetchersDraft: { broker } });
+}
+
 /** @param {string} name */
 export async function startScenario(name) {
   const result = await change("POST", `lab/scenarios/${name}`);

@@ -220,10 +220,15 @@ export const TABLES = {
         index: number,
         partitions: number,
         bytes_per_s: number,
-        requests_per_s: number,
-        busy_percent: number,
+        lag: optional(number),
+        round_trip_us: optional(number),
+        cpu_percent: optional(number),
+        shares: optional(counts),
+        busy_percent: optional(number),
       }),
     ),
+    fetchers_per_leader: optional(number),
+    bottleneck: optional(object({ text: string, zh: string, command: optional(string) })),
     faults: list(
       object({
         kind: string,

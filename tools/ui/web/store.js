@@ -67,6 +67,8 @@ export const ui = {
   dismissedLosses: [],
   /** @type {Record<string, string | number>} Producer settings that the server has not received yet. */
   producerDraft: {},
+  /** @type {{broker?: number, threads?: string}} What the user has entered in the form for fetcher threads. */
+  fetchersDraft: {},
   /** @type {Trace | null} The trace that is held for slow motion. */
   heldTrace: null,
   /** Whether a lab request is in flight. */

@@ -11,6 +11,7 @@
 //! - A *straggler* is a slow follower that its leader has held out of the ISR and that has not rejoined yet.
 
 mod commands;
+mod fetchers;
 mod logs;
 mod release;
 mod service;
@@ -112,6 +113,7 @@ impl Explainer {
                 collect::explain(nodes, &image, &self.settings.config, &Query::parse(&params)?).await
             }
             DiagnosticQuery::Clients => Ok(collect::clients(nodes).await),
+            DiagnosticQuery::Fetchers => Ok(collect::fetchers(nodes).await),
             DiagnosticQuery::Timeline => {
                 Ok(serde_json::to_value(collect::timeline(nodes, &params).await).unwrap_or_default())
             }

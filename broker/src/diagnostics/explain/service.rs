@@ -69,6 +69,7 @@ impl Explainer {
         let scheduler = Arc::clone(&self.replicas.scheduler);
         match query {
             BrokerQuery::Clients(_) => Ok(scheduler.isolate(async move { encode(&self.clients()) }).await),
+            BrokerQuery::Fetchers => self.scan(|broker| encode(&broker.fetcher_report())).await,
             BrokerQuery::Group(group) => {
                 Ok(scheduler.isolate(async move { encode(&self.coordinator(&group)) }).await)
             }

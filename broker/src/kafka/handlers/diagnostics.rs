@@ -27,6 +27,7 @@ pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> 
         "explain" => Some(DiagnosticQuery::Explain),
         "trace" => Some(DiagnosticQuery::Trace),
         "clients" => Some(DiagnosticQuery::Clients),
+        "fetchers" => Some(DiagnosticQuery::Fetchers),
         "timeline" => Some(DiagnosticQuery::Timeline),
         "safe-to-stop" => Some(DiagnosticQuery::SafeToStop),
         _ => None,
@@ -38,7 +39,10 @@ pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> 
             // would delay the writes on this network thread.
             let scheduler = explainer.replicas.scheduler.clone();
             let response = scheduler.isolate_while(explainer.query(query, params), move || {
-                matches!(query, DiagnosticQuery::Explain | DiagnosticQuery::Timeline)
+                matches!(
+                    query,
+                    DiagnosticQuery::Explain | DiagnosticQuery::Fetchers | DiagnosticQuery::Timeline
+                )
             });
             response.await.map(|json| (json, Bytes::new()))
         }
@@ -79,8 +83,8 @@ fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result
         "log" => log_queries::read(broker, params).map(|(page, records)| (json(page), records)),
         minikafka_report::release::ROUTE => Ok((json(release::release(broker, params)?), Bytes::new())),
         other => Err(format!(
-            "unknown route '{other}'; expected explain, trace, clients, timeline, safe-to-stop, versions, \
-             group, offsets, log, controller-contact or release"
+            "unknown route '{other}'; expected explain, trace, clients, fetchers, timeline, safe-to-stop, \
+             versions, group, offsets, log, controller-contact or release"
         )),
     }
 }

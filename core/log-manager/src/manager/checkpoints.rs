@@ -24,7 +24,7 @@ use crate::runtime::Runtime;
 
 /// How many logs are closed in parallel. Closing a log takes several syncs, which the disk combines when they
 /// arrive together.
-const CLOSE_THREADS: usize = 8;
+const CLOSE_THREADS: usize = 32;
 /// How many logs are taken out of their replicas at a time.
 const CLOSE_BATCH: usize = 1024;
 

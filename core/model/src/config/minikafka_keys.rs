@@ -58,6 +58,10 @@ key_table! {
         .text("Enables /v1/faults, which cuts or delays links and slows disks. For exercises and tests \
                only.")
         => MINIKAFKA_LAB_FAULTS_ENABLE: Key<bool>;
+    key("minikafka.lab.faults.initial", String, None, NonEmpty, ReadOnly, Implemented)
+        .text("The faults that a broker starts with, as a JSON array of bodies for /v1/faults. The lab sets it \
+               when it restarts a broker whose link or disk is slow.")
+        => MINIKAFKA_LAB_FAULTS_INITIAL: Key<Text>;
     key("minikafka.log.format", String, Some("text"), OneOf(&["text", "json"]), ReadOnly, Implemented)
         .text("The format of log lines: text in Kafka's style, or one JSON object per line.")
         => MINIKAFKA_LOG_FORMAT: Key<Text>;

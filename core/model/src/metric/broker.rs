@@ -78,6 +78,16 @@ metrics! {
         "Requests that a fetcher thread has sent to its source broker.";
     FETCHER_BUSY = Counter, "minikafka_fetcher_busy_seconds" ["clientId" "source"]
         "Seconds that a fetcher thread spent processing responses, including appends.";
+    FETCHER_TIME = Gauge, "minikafka_fetcher_time_ratio" ["clientId" "source" "activity"]
+        "Share of a fetcher thread's last few seconds in each activity, as in `minikafka cluster fetchers`.";
+    FETCHER_CPU = Gauge, "minikafka_fetcher_cpu_ratio" ["clientId" "source"]
+        "Share of one core that a fetcher thread used in those seconds.";
+    FETCHER_RATE = Gauge, "minikafka_fetcher_bytes_per_second" ["clientId" "source"]
+        "Rate of a fetcher thread in those seconds, including a response that is still arriving.";
+    FETCHER_ROUND_TRIP = Gauge, "minikafka_fetcher_round_trip_seconds" ["clientId" "source"]
+        "Median of a fetcher thread's last five round trips, without the time in the leader.";
+    FETCHER_PARTITIONS = Gauge, "minikafka_fetcher_partitions" ["clientId" "source"]
+        "Partitions of a fetcher thread.";
 
     MESSAGES_IN = Counter, "kafka_server_brokertopicmetrics_messagesin" ["topic"]
         "Records produced to this broker.";

@@ -155,7 +155,7 @@ pub fn evaluate(evidence: &Evidence) -> Findings {
     checked.dedup();
     checked.retain(|step| not_checked.iter().all(|gap| !gap.steps.contains(step)));
 
-    let findings = findings.into_iter().map(|it| it.into_worded(evidence.product)).collect();
+    let findings = findings.into_iter().map(|it| it.into_worded(evidence)).collect();
     let remarks = remarks::all(evidence);
     let mut findings = Findings {
         findings,

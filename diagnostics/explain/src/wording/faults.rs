@@ -270,6 +270,9 @@ fn describe_reported(evidence: &Evidence, fault: &Fault, problems: &[Problem]) -
         )
     } else if problems.iter().all(|problem| evidence.is_advancing_move(problem)) {
         text!("Wait: its new replica is being filled.", "请等待：它的新副本正在填充。")
+    } else if let Some(bottlenecks) = evidence.bottlenecks_of(fault.code, &fault.brokers()) {
+        let command = bottlenecks.iter().find_map(|it| it.command());
+        return FaultText { command, ..FaultText::new(cause, Text::sentences(bottlenecks)) };
     } else if fault.code == Cause::FollowerSlow && is_throttled {
         text!(
             "Raise or remove both leader.replication.throttled.rate and follower.replication.throttled.rate, on every broker.",

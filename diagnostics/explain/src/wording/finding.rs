@@ -1,15 +1,23 @@
 //! Adds the catalog's texts to a finding, and words what was seen.
 
+use crate::evidence::Evidence;
 use crate::finding::{Finding, Origin};
 use crate::findings::{Translation, WordedFinding};
-use crate::subject::Product;
-use crate::text::Text;
+use crate::text::{Text, Wording};
 
 impl Finding {
-    pub(crate) fn into_worded(self, product: Product) -> WordedFinding {
+    pub(crate) fn into_worded(self, evidence: &Evidence) -> WordedFinding {
         let entry = self.code.entry();
         let seen = Text::sentences(&self.seen);
-        let (summary, effect, fix) = (self.code.summary(), self.code.effect(), self.code.fix(product));
+        let (summary, effect) = (self.code.summary(), self.code.effect());
+        let follower = match &self.origin {
+            Origin::Node(node) => node.broker_id(),
+            Origin::Rule | Origin::Verdict => self.follower,
+        };
+        let (fix, command) = match evidence.bottlenecks_of(self.code, follower.as_slice()).as_deref() {
+            Some([bottleneck]) => (bottleneck.text(), bottleneck.command()),
+            _ => (self.code.fix(evidence.product), self.command),
+        };
 
         WordedFinding {
             code: entry.code.to_owned(),
@@ -19,7 +27,7 @@ impl Finding {
             seen: seen.english().to_owned(),
             effect: effect.english().to_owned(),
             fix: fix.english().to_owned(),
-            command: self.command,
+            command,
             group: self.group,
             topic: self.topic,
             partition: self.partition,

@@ -12,6 +12,7 @@ mod delete;
 mod disks;
 mod doubts;
 pub(crate) mod faults;
+mod fetchers;
 mod finding;
 pub(crate) mod group;
 mod impact;

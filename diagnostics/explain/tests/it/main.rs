@@ -5,6 +5,7 @@ mod blame;
 mod cluster;
 mod delays;
 mod faults;
+mod fetchers;
 mod findings;
 mod groups;
 mod losses;

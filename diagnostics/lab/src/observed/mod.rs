@@ -11,12 +11,16 @@ mod node;
 
 use std::collections::BTreeMap;
 
+use minikafka_explain::{Bottleneck, WordedBottleneck, list_fetchers};
+use minikafka_model::BrokerId;
 use minikafka_report::PartitionQuery;
 use minikafka_watch::{ControllerReport, Metadata, Partition, Report, majority, partition_key};
 pub use node::{ObservedNode, Process};
 
 use crate::acknowledged::LeaderLog;
-use crate::view::{Cluster, Fault, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window};
+use crate::view::{
+    Cluster, FetcherRow, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window,
+};
 
 /// The latest report of each node, and the newest metadata among them.
 #[derive(Debug, Default)]
@@ -26,6 +30,9 @@ pub struct Observed {
     /// Increases whenever the metadata, a broker's overview or a node's topic defaults change. A view uses it
     /// to decide whether it can reuse the partition rows of the previous view.
     pub version: u64,
+    /// The fetcher threads in the latest overviews, each with its follower.
+    pub(crate) fetchers: Vec<(BrokerId, FetcherRow)>,
+    pub(crate) bottlenecks: Vec<WordedBottleneck>,
 }
 
 impl Observed {
@@ -60,6 +67,17 @@ impl Observed {
         if node.topic_defaults() != defaults {
             self.version += 1;
         }
+        if has_overview {
+            self.update_fetchers(now);
+        }
+    }
+
+    fn update_fetchers(&mut self, now: u64) {
+        let responding = self.nodes.iter().filter(|(_, node)| node.responds(now));
+        let reports = responding.filter_map(|(id, node)| Some((BrokerId(*id), node.fetchers.as_ref()?)));
+        let (threads, bottlenecks) = list_fetchers(&reports.collect());
+        self.fetchers = threads.iter().map(|thread| (thread.follower, thread.into())).collect();
+        self.bottlenecks = bottlenecks.iter().map(Bottleneck::worded).collect();
     }
 
     /// Builds the view of the cluster at `now`, with details for the `watched` partitions.
@@ -169,8 +187,9 @@ impl Observed {
         let node = &self.nodes[&id];
         let fenced = node.role != Role::Controller && !self.metadata.unfenced.contains(&id);
         let state = node.state(now, fenced);
-        let faults =
-            node.report.faults.iter().map(|fault| Fault::reported(fault, node.seen_at.unwrap_or(now)));
+        let mut faults = node.faults(now);
+        faults.retain(|fault| fault.ends_at_ms >= now);
+        let is_shown = |follower: BrokerId| follower.0 == id && node.responds(now);
         Node {
             rack: self.metadata.racks.get(&id).cloned(),
             id,
@@ -187,8 +206,10 @@ impl Observed {
             fenced_at_ms: if fenced { None } else { self.fencing_time(id, state, cluster) },
             leads: self.metadata.partitions.iter().filter(|it| it.leader == Some(id)).count(),
             raft: node.controller().map(|it| it.raft.clone()),
-            fetchers: if node.responds(now) { node.rates.clone() } else { Vec::new() },
-            faults: faults.filter(|fault| state != State::Exited && fault.ends_at_ms >= now).collect(),
+            fetchers: self.fetchers.iter().filter(|it| is_shown(it.0)).map(|(_, row)| row.clone()).collect(),
+            fetchers_per_leader: node.fetchers.as_ref().map(|it| it.threads_per_leader),
+            bottleneck: self.bottlenecks.iter().find(|it| is_shown(it.follower)).cloned(),
+            faults,
         }
     }
 

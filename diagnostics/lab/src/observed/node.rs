@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::BrokerId;
 use minikafka_model::group::GroupSummary;
-use minikafka_report::{NodeDiagnostics, NodeReport};
-use minikafka_watch::{BrokerReport, ControllerReport, Fetcher, Led as LedPartition, NodeCondition, Report};
+use minikafka_report::{BrokerFetchers, NodeDiagnostics, NodeReport};
+use minikafka_watch::{BrokerReport, ControllerReport, Led as LedPartition, NodeCondition, Report};
 use serde::{Deserialize, Serialize};
 
-use crate::view::{FetcherRate, Role, State};
+use crate::view::{Fault, Role, State};
 
 /// A node whose last report is older than this is silent.
 const MAX_REPORT_AGE_MS: u64 = 2000;
@@ -22,8 +22,6 @@ const RATE_WINDOW_MS: u64 = 4000;
 const RATE_RESET_GAP_MS: u64 = 30_000;
 /// A partition's rate is forgotten once it has decayed below this.
 const MIN_RECORDS_PER_S: f64 = 0.01;
-/// One percent of a second.
-const NANOS_PER_PERCENT: u64 = 10_000_000;
 
 /// The state of a node's process, according to its supervisor.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -77,10 +75,10 @@ pub struct ObservedNode {
     /// The partitions that are being written to: their log end advanced between the last two overviews. Empty
     /// if those were `MAX_GROWTH_GAP_MS` or more apart.
     pub(super) growing: BTreeSet<String>,
-    /// The throughput and the load of each replica fetcher thread between the last two overviews.
-    pub(super) rates: Vec<FetcherRate>,
-    /// The running totals of each fetcher thread in the last overview, from which the next `rates` follow.
-    fetcher_totals: Vec<Fetcher>,
+    /// The broker's fetcher threads, as of its last overview.
+    pub(super) fetchers: Option<BrokerFetchers>,
+    /// The slow links and disks that the next process of the node starts with.
+    pub lasting_faults: Vec<Fault>,
     /// When the last overview arrived.
     overview_at: u64,
 }
@@ -113,6 +111,19 @@ impl ObservedNode {
     /// Whether the last poll succeeded and is recent.
     pub fn responds(&self, now: u64) -> bool {
         self.error.is_none() && self.seen_at.is_some_and(|at| now < at + MAX_REPORT_AGE_MS)
+    }
+
+    /// The injected faults. The last report has them, unless its process has exited since.
+    pub(super) fn faults(&self, now: u64) -> Vec<Fault> {
+        let has_exited = match self.process.as_ref().map(Process::pid) {
+            Some(Some(pid)) => self.seen_pid.is_some_and(|seen| seen != pid),
+            Some(None) => true,
+            None => false,
+        };
+        if has_exited {
+            return self.lasting_faults.clone();
+        }
+        self.report.faults.iter().map(|fault| Fault::reported(fault, self.seen_at.unwrap_or(now))).collect()
     }
 
     /// The state to display. What the supervisor knows takes precedence over the last report.
@@ -148,8 +159,7 @@ impl ObservedNode {
             self.update_append_rates(appended_records, elapsed);
             self.led = led;
             self.groups = std::mem::take(&mut broker.groups);
-            self.rates = broker.fetchers.iter().map(|fetcher| self.fetcher_rate(now, fetcher)).collect();
-            self.fetcher_totals = broker.fetchers.clone();
+            self.fetchers = broker.fetcher_threads.take();
             self.overview_at = now;
         }
 
@@ -196,23 +206,6 @@ impl ObservedNode {
             *self.records_per_s.entry(key).or_default() += weight * records as f64 * 1000.0 / elapsed as f64;
         }
         self.records_per_s.retain(|_, rate| *rate >= MIN_RECORDS_PER_S);
-    }
-
-    /// The rates of a fetcher thread since the last overview. They are zero for a new thread.
-    fn fetcher_rate(&self, now: u64, new: &Fetcher) -> FetcherRate {
-        let &Fetcher { source, index, partitions, .. } = new;
-        let old =
-            self.fetcher_totals.iter().find(|it| (it.source, it.index) == (source, index)).unwrap_or(new);
-        let elapsed = now.saturating_sub(self.overview_at).max(1);
-        let per_second = |new: u64, old| new.saturating_sub(old).saturating_mul(1000).div_ceil(elapsed);
-        FetcherRate {
-            source,
-            index,
-            partitions,
-            bytes_per_s: per_second(new.bytes, old.bytes),
-            requests_per_s: per_second(new.requests, old.requests),
-            busy_percent: (per_second(new.busy_ns, old.busy_ns) / NANOS_PER_PERCENT).min(100),
-        }
     }
 }
 

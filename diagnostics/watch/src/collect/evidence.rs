@@ -26,6 +26,7 @@ use minikafka_report::{
 };
 use std::time::Duration;
 
+use super::fetchers::query_fetchers;
 use super::roll_call::Nodes;
 
 /// The most partitions whose blocking transaction is looked up. Each costs a query of every broker.
@@ -47,6 +48,9 @@ pub(super) async fn gather(
     evidence.groups = group_reports(nodes, image, &mut evidence).await;
     add_topics(image, &mut evidence, partition);
     add_logs(nodes, &mut evidence).await;
+    if !matches!(evidence.subject, Subject::Group(_)) {
+        (_, evidence.bottlenecks) = query_fetchers(nodes).await;
+    }
     recheck_offsets_below_log_start(nodes, image, &mut evidence).await;
 
     let (stabilities, next_records) =

@@ -1,5 +1,5 @@
-//! Queries all nodes of the cluster for `/v1/explain`, `/v1/clients`, `/v1/timeline` and `/v1/trace`. Any
-//! node can serve these requests, and is then called the *asking node*.
+//! Queries all nodes of the cluster for `/v1/explain`, `/v1/clients`, `/v1/fetchers`, `/v1/timeline` and
+//! `/v1/trace`. Any node can serve these requests, and is then called the *asking node*.
 //!
 //! This module decides which nodes to query, and in which order. A [`NodeClient`] carries the queries and
 //! keeps the time, and the rules of `minikafka_explain` draw the conclusions.
@@ -7,6 +7,7 @@
 mod clients;
 mod evidence;
 mod explain;
+mod fetchers;
 mod layout;
 mod roll_call;
 mod survey;
@@ -15,6 +16,7 @@ mod trace;
 
 pub use clients::clients;
 pub use explain::{describe_partition, explain, partition_state};
+pub use fetchers::fetchers;
 use futures::future::{BoxFuture, join_all};
 use minikafka_report::{
     NoResponse, Node, NodeClient, NodeDiagnostics, NodeReport, PartitionQuery, Reply, Versioned, encode,

@@ -26,7 +26,8 @@ pub use native::{
     process_usage, processes_in_groups, processes_with_variable, thread_cpu,
 };
 pub use posix::{
-    canonical_host_name, host_name, ignores_hangup, open_file_limit, process_exists, raise_open_file_limit,
+    canonical_host_name, current_thread_cpu, host_name, ignores_hangup, open_file_limit, process_exists,
+    raise_open_file_limit,
 };
 pub use stats::{CpuTicks, Machine, ProcessUsage};
 

@@ -1,16 +1,23 @@
 //! Calls that every Unix system has.
 
 use std::ffi::{CStr, CString};
+use std::time::Duration;
 use std::{io, ptr};
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit, test_kill_process};
+use rustix::time::{ClockId, clock_gettime};
 
 /// Caps a limit on open files at what the system honours. macOS accepts a limit above `kern.maxfilesperproc`,
 /// but does not honour it. Every Mac allows `OPEN_MAX`.
 fn honoured(limit: u64) -> u64 {
     const OPEN_MAX: u64 = 10_240;
     if cfg!(target_os = "macos") { limit.min(OPEN_MAX) } else { limit }
+}
+
+/// The CPU time of the calling thread.
+pub fn current_thread_cpu() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 /// The soft limit on open files.

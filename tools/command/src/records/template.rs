@@ -76,7 +76,7 @@ impl Template {
         let key = record.key.as_deref();
         let value = record.value.as_deref();
 
-        let mut out = Vec::with_capacity(LINE_CAPACITY);
+        let mut out = Vec::with_capacity(LINE_CAPACITY + value.map_or(0, <[u8]>::len));
         for piece in &self.0 {
             match piece {
                 Piece::Text(text) => out.extend_from_slice(text),

@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures::future::LocalBoxFuture;
 use minikafka_client::{
-    Client, Delivery, EnqueueError, GaveUp, Header, ProduceError, Producer, ProducerOptions, Record, Stored,
+    Acks, Client, Delivery, EnqueueError, GaveUp, Header, ProduceError, Producer, ProducerOptions, Record,
+    Stored,
 };
 use minikafka_codec::{Codec, Encoder, Format, Origin};
 use minikafka_model::{PartitionIndex, TraceId};
@@ -25,6 +26,8 @@ use crate::output::{Written, written};
 
 /// Reading pauses while this many deliveries are pending. With fewer, batches would not fill before `linger.ms`.
 const MAX_PENDING: usize = 65_536;
+/// The default `batch.size` holds this many records of 1 kB. Batches of larger records grow to as many.
+const MIN_BATCH_RECORDS: usize = 16;
 /// Keeps a `max.block.ms` of 0 from spinning.
 const FULL_BUFFER_BACKOFF: Duration = Duration::from_millis(1);
 /// The number of failures that are printed individually.
@@ -56,6 +59,8 @@ pub struct Writing<'a> {
     pub trace_id: Option<TraceId>,
     /// How to print the offset of each stored record, if at all.
     pub offset_output: Option<Output>,
+    /// Whether the user has set `batch.size`.
+    pub has_batch_size: bool,
 }
 
 /// How many records were delivered and how many failed, with the first failure.
@@ -102,8 +107,13 @@ impl Writing<'_> {
         deliveries: &Deliveries,
         expired: &Cell<u64>,
     ) -> Option<Failure> {
-        let producer =
-            client.producer_with(ProducerOptions { waits_in_line: true, ..ProducerOptions::default() });
+        // The producer splits a batch that the topic refuses as too large, but with acks=0 it sees no refusal.
+        let may_grow_batches = !self.has_batch_size && client.config().acks != Acks::None;
+        let producer = client.producer_with(ProducerOptions {
+            waits_in_line: true,
+            min_batch_records: if may_grow_batches { MIN_BATCH_RECORDS } else { 0 },
+            ..ProducerOptions::default()
+        });
         let limit = client.config().max_request_size;
         let expansion = if self.format == LineFormat::Json { JSON_EXPANSION } else { 1 };
         let mut lines = Lines::spawn(io::stdin(), limit.saturating_mul(expansion));
@@ -335,6 +345,7 @@ mod tests {
             headers: &[("a".to_owned(), "b".to_owned())],
             trace_id: Some(TraceId(1)),
             offset_output: None,
+            has_batch_size: false,
         };
 
         let warnings = Warnings::default();

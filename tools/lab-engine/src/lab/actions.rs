@@ -126,8 +126,8 @@ impl Actions {
             }
             for (id, reply) in replies {
                 let node = state.observed.nodes.entry(id).or_default();
+                reply.describe(node, hub.now());
                 node.process = reply.process;
-                node.returns_at = reply.returns_in_ms.map(|left| hub.now() + left);
                 if let Err(reason) = reply.result {
                     last_error = Some(Error::Node(id, reason));
                 }

@@ -1,4 +1,4 @@
-//! The scenarios' experiments with `num.replica.fetchers`.
+//! The lab's experiments with `num.replica.fetchers`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -76,6 +76,11 @@ impl Drop for FetcherThreads {
             }
         });
     }
+}
+
+/// Changes a broker's thread count for good.
+pub(super) async fn set(hub: &Hub, broker: i32, threads: u32) -> Result<(), Error> {
+    write(hub, &ConfigResource::Broker(BrokerId(broker)), Setting { threads, is_own: true }).await
 }
 
 async fn read(hub: &Hub, broker: &ConfigResource) -> Result<Setting, Error> {

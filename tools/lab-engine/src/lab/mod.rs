@@ -14,6 +14,7 @@ mod rules;
 mod scenarios;
 mod topics;
 
+use std::num::NonZeroU8;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use minikafka_cluster::Cluster;
 use minikafka_lab::view::Role;
 use minikafka_lab::{
     Action, ActionRecord, GroupAction, GroupOutcome, Prediction, ProducerConfig, RollingRestart, RuleStatus,
-    Scenario, View,
+    Scenario, View, text,
 };
 use minikafka_node::net::Listener;
 use minikafka_request_rules::{LoggedRequest, RecordIds, Rule};
@@ -147,9 +148,29 @@ impl Lab {
         self.hub.lock().links.values().filter_map(local).collect()
     }
 
-    /// Starts the lab's own producer.
+    /// Starts the lab's own producer. If that replaces the bulk load of a scenario, it cancels the scenario.
     pub async fn start_producer(&self, config: ProducerConfig) -> Result<(), Error> {
-        self.producer.start(config).await
+        let replaces_load = self.hub.lock().producer.as_ref().is_some_and(|it| it.is_bulk);
+        self.producer.start(config).await?;
+        if replaces_load {
+            self.scenarios.cancel();
+        }
+        Ok(())
+    }
+
+    /// Sets a broker's `num.replica.fetchers`, unless a scenario runs, which may depend on the present value.
+    pub async fn set_fetchers(&self, broker: i32, threads: NonZeroU8) -> Result<(), Error> {
+        if self.scenarios.progress().status == Status::Running {
+            return Err(Error::Unsuitable(text!(
+                "a scenario is running; wait for its end or cancel it",
+                "有场景正在运行，请等待它结束或取消它"
+            )));
+        }
+        let brokers = Vec::from_iter(self.hub.lock().view.brokers().map(|node| node.id));
+        if !brokers.contains(&broker) {
+            return Err(Error::NotFound(format!("broker {broker}")));
+        }
+        fetchers::set(&self.hub, broker, threads.get().into()).await
     }
 
     /// Stops the producer, and cancels the scenario that depends on it.

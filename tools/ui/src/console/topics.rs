@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use minikafka_client::{ConfigChange, ConfigResource, ConfigSource, ErrorCode, MorePartitions, NewTopic};
 use minikafka_lab::view::{PartitionRow, Severity};
-use minikafka_lab_engine::{FIRST_VIEW_WAIT, Hub, POLL_TIMEOUT, State, all_accepted};
+use minikafka_lab_engine::{Hub, POLL_TIMEOUT, State, all_accepted};
 use minikafka_model::Offset;
-use minikafka_watch::LogRange;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
-use super::{Error, Listing, Page, connect, is_internal, record_count};
+use super::{Error, Listing, Page, is_internal, record_count};
 
 /// Stands for the high watermark in DeleteRecords.
 const HIGH_WATERMARK: Offset = Offset(-1);
@@ -88,7 +86,7 @@ struct Totals {
 #[derive(Serialize)]
 pub(crate) struct Details {
     topic: Topic,
-    /// Tells the topic from an earlier one of the same name. `None` if no leader has responded in time.
+    /// Tells the topic from an earlier one of the same name.
     topic_id: Option<String>,
     #[serde(flatten)]
     page: Page<Partition>,
@@ -210,24 +208,10 @@ fn countable_logs(state: &State, name: &str) -> Option<Vec<record_count::Log>> {
     partitions(state, name).ok()?.into_iter().map(log).collect()
 }
 
-/// Asks a leader of the topic for its id, which the view does not have.
-async fn topic_id(hub: &Hub, name: &str) -> Option<String> {
-    let leader = {
-        let state = hub.lock();
-        let rows = partitions(&state, name).ok()?;
-        rows.iter().filter_map(|(_, row)| row.state.leader).find(|id| state.view.responds(*id))?
-    };
-    let mut connection = connect(hub, leader).await.ok()?;
-    let params = [("topic", name.to_owned())];
-    let ((id, _), _) = connection.query::<(String, Vec<LogRange>)>("offsets", &params).await.ok()?;
-    Some(id)
-}
-
 pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result<Details, Error> {
     find(hub, name).await;
     let logs = countable_logs(&hub.lock(), name);
-    let count = async { record_count::count(hub, name, logs?).await };
-    let (records, id) = tokio::join!(count, timeout(FIRST_VIEW_WAIT, topic_id(hub, name)));
+    let records = async { record_count::count(hub, name, logs?).await }.await;
 
     let state = hub.lock();
     let mut topic = Topic { records, ..Topic::default() };
@@ -237,7 +221,7 @@ pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result
         let led = minikafka_lab_engine::led(&state.observed, &state.view, key);
         Partition { row: row.clone(), log_start: led.map(|it| it.log_start), bytes: led.map(|it| it.bytes) }
     });
-    Ok(Details { topic, topic_id: id.ok().flatten(), page })
+    Ok(Details { topic, topic_id: state.observed.metadata.topic_ids.get(name).cloned(), page })
 }
 
 pub(crate) async fn configs(hub: &Hub, name: &str) -> Result<Configs, Error> {

@@ -5,6 +5,7 @@ mod console;
 mod guard;
 mod stream;
 
+use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use axum::{Json, Router, middleware};
 use minikafka_codec::Codec;
 use minikafka_lab::{ActionRecord, GroupOutcome, Heal, Prediction, RuleStatus, Scenario};
 use minikafka_lab_engine::{Error, Lab};
+use serde::Deserialize;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -69,6 +71,7 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>, co
         .route("/v1/lab/rules", get(list_rules).post(add_rule).delete(clear_rules))
         .route("/v1/lab/rules/{id}", delete(clear_rule))
         .route("/v1/lab/producer", put(start_producer).delete(stop_producer))
+        .route("/v1/lab/fetchers", put(set_fetchers))
         .route("/v1/lab/scenarios", get(list_scenarios).delete(cancel_scenario))
         .route("/v1/lab/scenarios/{name}", post(start_scenario))
         .with_state(lab)
@@ -139,6 +142,19 @@ async fn start_producer(lab: State<Arc<Lab>>, body: String) -> Response {
 async fn stop_producer(lab: State<Arc<Lab>>) -> Json<Done> {
     lab.stop_producer();
     Json(Done {})
+}
+
+async fn set_fetchers(lab: State<Arc<Lab>>, body: String) -> Response {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Fetchers {
+        broker: i32,
+        threads: NonZeroU8,
+    }
+
+    let Fetchers { broker, threads } = parse(&body)?;
+    lab.set_fetchers(broker, threads).await?;
+    Ok(Json(Done {}))
 }
 
 async fn list_scenarios(lab: State<Arc<Lab>>) -> Json<Scenarios> {

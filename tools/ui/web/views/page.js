@@ -16,6 +16,8 @@ import { groupsPage } from "./console/groups.js";
 import { topicPage } from "./console/topic.js";
 import { topicsPage } from "./console/topics.js";
 import { eventsView } from "./events.js";
+import { fetchersView } from "./fetchers.js";
+import { groupsView } from "./group_lag.js";
 import { healthView } from "./health.js";
 import { nodesView } from "./nodes.js";
 import { mapView, partitionsView } from "./partitions.js";
@@ -26,7 +28,6 @@ import { requestsView } from "./requests.js";
 import { scenarioView, welcomeView } from "./scenarios.js";
 import { timelineView } from "./timeline.js";
 import { traceView } from "./trace.js";
-import { fetchersView, groupsView } from "./traffic.js";
 import { button, empty, errorView, icon, iconButton, labButton, withCode } from "./widgets.js";
 
 function labTools() {
@@ -120,11 +121,15 @@ function notice(state) {
   );
 }
 
+/** While one of these scenarios runs, the fetcher threads stand beside the logs. */
+const FETCHER_SCENARIOS = ["fetcher-threads", "long-link"];
+
 /** @param {State} state */
 function dashboard(state) {
-  const traffic = fetchersView(state);
+  const fetchers = fetchersView(state);
+  const logs = h("div.stack", { id: "logs" }, replicasView(state), mapView(state));
   const { scenario } = state.meta;
-  const trafficFirst = scenario?.name === "fetcher-threads" && scenario.status === "running";
+  const isAboutFetchers = scenario?.status === "running" && FETCHER_SCENARIOS.includes(scenario.name);
   return h(
     "div.dashboard",
     { class: outdated() && "outdated" },
@@ -132,12 +137,11 @@ function dashboard(state) {
       "div.column",
       {},
       nodesView(state),
-      trafficFirst && traffic,
-      h("div.stack", { id: "logs" }, replicasView(state), mapView(state)),
+      isAboutFetchers ? h("div.pair", { id: "logs-and-fetchers" }, logs, fetchers) : logs,
       producerView(state),
       state.groups.size > 0 && groupsView(state),
       partitionsView(state),
-      !trafficFirst && h("div.pair", {}, traffic, !state.groups.size && groupsView(state)),
+      !isAboutFetchers && h("div.pair", {}, fetchers, !state.groups.size && groupsView(state)),
     ),
     h(
       "div.column",

@@ -1,43 +1,16 @@
-// Fetcher threads and consumer group lag.
+// Consumer group lag.
 
 /** @import { State } from "../schema.js" */
-import { partitionName, staleness } from "../describe.js";
+import { partitionName } from "../describe.js";
 import { h } from "../dom.js";
-import { byteRate, count, lagCount, printable, t, term } from "../i18n.js";
+import { count, lagCount, printable, t, term } from "../i18n.js";
 import { href } from "../route.js";
 import { empty, meter, panel, scrollable, table } from "./widgets.js";
 
-const MAX_ROWS = 100;
 const MAX_GROUPS = 10;
 const MAX_GROUP_PARTITIONS = 20;
 /** The least lag that fills a bar. */
 const FULL_BAR = 1000;
-
-/** @param {number} total @param {number} limit */
-const omitted = (total, limit) => total > limit && h("p.small.muted", {}, t("top", { limit, total }));
-
-/** @param {State} state */
-export function fetchersView(state) {
-  const nodes = [...state.nodes.values()].filter((node) => !staleness(state, node));
-  const threads = nodes.flatMap((node) => node.fetchers.map((it) => ({ ...it, broker: node.id })));
-  if (threads.length > MAX_ROWS) threads.sort((a, b) => b.bytes_per_s - a.bytes_per_s);
-  const rows = threads
-    .slice(0, MAX_ROWS)
-    .map((it) => [
-      h("span.nowrap", {}, h("b", {}, `${it.source} → ${it.broker}`), h("span.muted", {}, ` #${it.index}`)),
-      count(it.partitions),
-      byteRate(it.bytes_per_s),
-      count(it.requests_per_s),
-      [`${Math.round(it.busy_percent)}%`, meter(it.busy_percent / 100, "info")],
-    ]);
-  const columns = ["thread", "partitions", "throughput", "requests", "busy"];
-  return panel(
-    "fetchers",
-    t("fetchers"),
-    omitted(threads.length, MAX_ROWS),
-    rows.length ? scrollable(t("fetchers"), table(columns, rows)) : empty(t("fetchers.none")),
-  );
-}
 
 /** @param {State} state */
 export function groupsView(state) {
