@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::thread::{JoinHandle, ThreadId};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_report::{AppendRate, ThreadFigures};
@@ -14,6 +14,10 @@ use crate::metrics::FetcherMetrics;
 
 /// The most partitions that have a thread of their own, if their operations are stuck (`stuck_work.rs`).
 const MAX_ISOLATED_IF_STUCK: usize = 64;
+/// For how long the rate before a resize is compared with the present one.
+const RESIZE_KEPT_FOR: Duration = Duration::from_mins(2);
+/// How long the rate takes to become steady after a resize.
+const RESIZE_SETTLES_IN: Duration = Duration::from_secs(2);
 
 /// Identifies a fetcher thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +51,15 @@ pub(super) struct Isolation {
     pub(super) last_stall: Instant,
 }
 
+/// What the threads have appended around a change of their number.
+#[derive(Debug)]
+pub(super) struct Resize {
+    at: Mono,
+    before: AppendRate,
+    /// The first bytes per second that were reported after it.
+    after: Option<u64>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Threads {
     /// `num.replica.fetchers`: the most shared threads for each source.
@@ -60,8 +73,8 @@ pub(super) struct Threads {
     pub(super) isolated: BTreeMap<TopicPartition, Isolation>,
     /// Threads that are stopping and have not been joined.
     pub(super) stopping: Vec<JoinHandle<()>>,
-    /// What the threads appended before the last measured resize, and when that was.
-    pub(super) earlier_appends: Option<(AppendRate, Mono)>,
+    /// The last resize, if the threads were waiting for the disk before it.
+    pub(super) resize: Option<Resize>,
     /// The broker is shutting down, so no thread may start.
     pub(super) stopped: bool,
 }
@@ -72,11 +85,24 @@ impl Threads {
     pub(super) fn restart_figures(&mut self, now: Mono) {
         let figures = Vec::from_iter(self.running.values().map(|running| running.traffic.figures(now)));
         if figures.iter().all(ThreadFigures::is_measured) {
-            self.earlier_appends = AppendRate::of(figures.into_iter()).map(|rate| (rate, now));
+            self.resize =
+                AppendRate::of(figures.into_iter()).map(|before| Resize { at: now, before, after: None });
         }
+        self.resize.iter_mut().for_each(|resize| resize.after = None);
         for running in self.running.values() {
             running.traffic.times.lock().restart_figures(now);
         }
+    }
+
+    /// What the disk took before the last resize, while that can be compared with the `present` figures. A rate
+    /// that differs by a third from the first one after the resize shows that something else has changed.
+    pub(super) fn earlier_appends(&mut self, now: Mono, present: &[ThreadFigures]) -> Option<AppendRate> {
+        let resize = self.resize.as_mut().filter(|it| now.since(it.at) < RESIZE_KEPT_FOR)?;
+        let rate = AppendRate::of(present.iter().copied())?.bytes_per_s;
+        if now.since(resize.at) >= RESIZE_SETTLES_IN {
+            resize.after.get_or_insert(rate);
+        }
+        resize.after.is_none_or(|after| after.abs_diff(rate) <= after / 3).then_some(resize.before)
     }
 
     /// Sends a command to the owner of its partition.

@@ -27,6 +27,7 @@ use super::owners::{Isolation, Key, Running, Threads};
 use super::spread;
 use super::state::{Fetcher, FetcherContext};
 use crate::metrics::FetcherMetrics;
+use crate::partition::Partition;
 use crate::replica_manager::FetcherConfig;
 use crate::settings::Spread;
 
@@ -39,8 +40,6 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 const MAX_ISOLATED: usize = 8;
 /// How long a partition stays isolated after its last stall.
 const ISOLATION: Duration = Duration::from_secs(30);
-/// For how long the rate before a resize is compared with the present one.
-const EARLIER_APPENDS_KEPT_FOR: Duration = Duration::from_mins(10);
 
 /// Displays a thread's name in Kafka's metrics.
 #[derive(Debug, Clone, Copy)]
@@ -301,8 +300,12 @@ impl ReplicaFetcherManager {
         threads.per_source = per_source;
         threads.restart_figures(self.context.clock.mono());
 
-        let owners: Vec<(TopicPartition, Key)> =
+        let mut owners: Vec<(TopicPartition, Key)> =
             threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
+        // Those that are behind come first. Otherwise partitions 0 and 8 would stay together with 2, 4 and 8 threads.
+        owners.sort_by_cached_key(|(at, _)| {
+            self.context.replicas.get(*at).is_none_or(|it| known_lag(&it) == 0)
+        });
         let mut round_robin = spread::RoundRobin::new(per_source);
         for (at, owner) in owners {
             if !owner.is_shared() {
@@ -405,23 +408,25 @@ impl ReplicaFetcherManager {
     pub(crate) fn report(&self) -> BrokerFetchers {
         let FetcherContext { settings, clock, max_in_flight, replicas, .. } = &*self.context;
         let now = clock.mono();
-        let threads = self.threads.lock();
+        let mut threads = self.threads.lock();
         let assigned = threads.assigned.clone();
-        let earlier = threads.earlier_appends.filter(|(_, at)| now.since(*at) < EARLIER_APPENDS_KEPT_FOR);
         let threads_per_leader = threads.per_source;
         let mut described = BTreeMap::new();
         for (key, Running { traffic, .. }) in &threads.running {
-            let Fetching { trouble: error, stopped: is_paused, .. } = traffic.snapshot(now);
+            let Fetching { trouble: error, stopped: is_paused, append_ms, .. } = traffic.snapshot(now);
             let thread = FetcherThread {
                 leader: key.source,
                 index: key.index,
                 partitions: BTreeMap::new(),
                 error,
                 is_paused,
+                append_ms,
                 figures: traffic.figures(now),
             };
             described.insert(*key, thread);
         }
+        let earlier_appends =
+            threads.earlier_appends(now, &Vec::from_iter(described.values().map(|it| it.figures)));
         // The replicas are locked without this lock.
         drop(threads);
 
@@ -429,12 +434,11 @@ impl ReplicaFetcherManager {
             let (Some(hosted), Some(thread)) = (replicas.get(at), described.get_mut(&owner)) else {
                 continue;
             };
-            let lag = hosted.lock_if_free().and_then(|locked| locked.replica.status().lag);
             thread
                 .partitions
                 .entry(hosted.topic.to_string())
                 .or_default()
-                .push((at.partition.0, lag.unwrap_or(0)));
+                .push((at.partition.0, known_lag(&hosted)));
         }
         BrokerFetchers {
             threads_per_leader,
@@ -442,7 +446,7 @@ impl ReplicaFetcherManager {
             max_partition_bytes: settings.replica_fetch_max_bytes as u64,
             max_response_bytes: settings.replica_fetch_response_max_bytes as u64,
             threads: described.into_values().collect(),
-            earlier_appends: earlier.map(|(rate, _)| rate),
+            earlier_appends,
             ..BrokerFetchers::default()
         }
     }
@@ -480,4 +484,9 @@ impl ReplicaFetcherManager {
             }
         }
     }
+}
+
+/// By how many records the replica was behind the high watermark of the last response. 0 while it is locked.
+fn known_lag(hosted: &Partition) -> u64 {
+    hosted.lock_if_free().and_then(|locked| locked.replica.status().lag).unwrap_or(0)
 }

@@ -220,9 +220,10 @@ async fn a_stock_grpc_client_can_read_a_large_fetch() {
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
     let mut follower = ReplicaClient::connect(format!("http://{}", cluster.address(1))).await.expect("open");
     let mut responses = follower.fetch(requests).await.expect("accepted").into_inner();
-    for is_last in [false, false, false, false, true] {
+    // The first message only announces the response.
+    for (batches, is_last) in [(0, false), (1, false), (1, false), (1, false), (1, false), (1, true)] {
         let message = responses.message().await.expect("within the default limit").expect("a message");
         let bytes: usize = message.partitions.iter().flat_map(|it| &it.batches).map(Bytes::len).sum();
-        assert_eq!((bytes, message.last), (records.len(), is_last));
+        assert_eq!((bytes, message.last, message.times.is_some()), (batches * records.len(), is_last, true));
     }
 }

@@ -63,6 +63,7 @@ fn fault_name(fault: &Value) -> String {
             format!("slow link to {peer} ({})", slowness.join(", "))
         }
         Some(peer) if kind == "replication" && peer != "*" => format!("cut from {peer}"),
+        _ if kind == "disk" && !slowness.is_empty() => format!("slow disk ({})", slowness.join(", ")),
         _ => kind,
     }
 }

@@ -161,10 +161,12 @@ impl Action {
             .collect()
     }
 
-    /// Whether the action ends an `earlier` fault of its node. Slowing a link again replaces its delay and
-    /// rate, so that a user can also make the link less slow.
+    /// Whether the action ends an `earlier` fault of its node. Slowing a link or a disk again replaces its
+    /// values, so that a user can also make it less slow.
     pub fn replaces(&self, earlier: &Fault) -> bool {
-        earlier.slows_link() && self.faults().iter().any(|new| new.slows_link() && new.peer == earlier.peer)
+        let is_same =
+            |new: &Fault| new.outlasts_restart() && (&new.kind, &new.peer) == (&earlier.kind, &earlier.peer);
+        earlier.outlasts_restart() && self.faults().iter().any(is_same)
     }
 
     /// Checks that the action is well formed, and that its nodes exist and are in a state that allows it.

@@ -20,7 +20,8 @@ pub struct BrokerFetchers {
     /// `replica.fetch.response.max.bytes`.
     pub max_response_bytes: u64,
     pub threads: Vec<FetcherThread>,
-    /// What the disk took before a recent change of `threads_per_leader`, if the threads waited for it.
+    /// What the disk took before a recent change of `threads_per_leader`, if the threads waited for it, and its
+    /// rate has stayed the same since that change.
     pub earlier_appends: Option<AppendRate>,
     /// The followers that may lack records of the partitions that this broker leads.
     pub followers: Vec<FollowerLag>,
@@ -40,6 +41,8 @@ pub struct FetcherThread {
     pub error: Option<String>,
     /// Whether an injected fault has stopped it.
     pub is_paused: bool,
+    /// How long its last append has taken, or the present one if that is longer.
+    pub append_ms: u64,
     pub figures: ThreadFigures,
 }
 
@@ -135,10 +138,11 @@ pub struct AppendRate {
 }
 
 impl AppendRate {
-    /// Returns `None` if no thread spends most of its time appending.
+    /// Counts the threads that spend most of their time appending a backlog. Without one, the producers decide the
+    /// rate, and not the disk.
     pub fn of(threads: impl Iterator<Item = ThreadFigures>) -> Option<AppendRate> {
         let mut rate = AppendRate { threads: 0, bytes_per_s: 0 };
-        for figures in threads.filter(|it| it.shares.appending > 50) {
+        for figures in threads.filter(|it| it.shares.appending > 50 && it.leaves_records) {
             rate.threads += 1;
             rate.bytes_per_s += figures.bytes_per_s;
         }
@@ -163,4 +167,6 @@ pub struct FollowerLag {
     pub records: Option<u64>,
     /// Whether it has lacked records for longer than healthy replication takes.
     pub is_behind: bool,
+    /// Whether a replication throttle applies to it.
+    pub is_throttled: bool,
 }

@@ -36,12 +36,12 @@ def c():
         yield running
 
 
-def backlog(c, partitions, busy=None, records=400):
+def backlog(c, partitions, busy=(), records=400):
     """Stops broker 2, and writes what it will have to copy."""
     log = Log(c, replicas=(1, 2), partitions=partitions)
     c.brokers[2].stop()
     lines = ("x" * RECORD_BYTES + "\n") * records
-    for partition in range(busy or partitions):
+    for partition in busy or range(partitions):
         minikafka(
             f"produce {log.name} -p {partition} -X batch.size=1", stdin=lines, bootstrap=c.brokers[1].kafka
         )
@@ -177,7 +177,7 @@ def test_a_response_that_takes_minutes_shows_its_progress(c):
 
 
 def test_one_busy_partition_needs_fetches_in_flight(c):
-    log = backlog(c, 8, busy=1, records=1500)
+    log = backlog(c, 8, busy=[0], records=1500)
     start_with(c, LONG)
     before = concludes(c, "round_trip", "in_flight")
     assert "a higher replica.fetch.max.bytes" in before["behind"][0]["text"]
@@ -196,11 +196,17 @@ def test_one_busy_partition_needs_fetches_in_flight(c):
 
 
 def test_threads_help_with_a_disk_that_is_slow_to_respond(c):
-    backlog(c, 8)
-    start_with(c, {"kind": "disk", "action": "slow", "delay_ms": 100, "for_ms": HOUR})
+    # In the order of their numbers, all of these would get the same one of two threads.
+    backlog(c, 8, busy=[0, 2, 4, 6])
+    slow = {"kind": "disk", "action": "slow", "delay_ms": 100, "for_ms": HOUR}
+    start_with(c, slow)
     before = concludes(c, "disk", "threads_if_spare")
     assert follow(c, before) == f"{THREADS}=2"
     assert rate(concludes(c, "disk", "threads")) > 1.5 * rate(before)
+
+    # The earlier rate says nothing about a disk that has become slower since.
+    c.brokers[2].post("/v1/faults", slow | {"delay_ms": 220})
+    concludes(c, "disk", "threads_if_spare")
 
 
 def test_threads_do_not_help_with_a_disk_whose_limit_they_share(c, tmp_path, monkeypatch):
@@ -276,6 +282,7 @@ def test_a_slow_link_or_disk_outlasts_a_restart_until_it_ends_or_is_healed():
 
         lab.act("slow_link", 2, delay_ms=70)
         lab.act("slow_link", 2, delay_ms=50)
+        lab.act("slow_disk", 2, delay_ms=9)
         lab.act("stop_fetching", 2)
         stop()
         lab.act("slow_disk", 2, delay_ms=5)

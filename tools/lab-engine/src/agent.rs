@@ -232,8 +232,8 @@ impl Agent {
         }
         match (action.action, process) {
             (SlowDisk | SlowLink, Some(Process::Exited(_))) => self.lasting_faults.lock().add(action),
-            (SlowDisk | StopFetching | Cut, _) => self.inject(action).await?,
-            (SlowLink, _) => {
+            (StopFetching | Cut, _) => self.inject(action).await?,
+            (SlowDisk | SlowLink, _) => {
                 self.inject(action).await?;
                 self.clear_replaced_faults(action).await?;
             }

@@ -26,14 +26,16 @@ impl Explainer {
                 if progress.acknowledged.unwrap_or(known_end) >= bounds.log_end {
                     continue;
                 }
+                let throttle = if is_in_isr { None } else { self.throttle(hosted.at, *follower) };
                 followers.push(FollowerLag {
                     follower: *follower,
                     topic: hosted.topic.to_string(),
                     partition: hosted.at.partition.0,
                     records: progress.acknowledged.map(|end| bounds.log_end.since(end).unsigned_abs()),
                     is_behind: progress.caught_up.is_none_or(|at| now.since(at) > NOTICEABLE_LAG),
+                    is_throttled: throttle.is_some(),
                 });
-                if !is_in_isr && let Some(throttle) = self.throttle(hosted.at, *follower) {
+                if let Some(throttle) = throttle {
                     throttles.entry(*follower).or_insert(throttle);
                 }
             }

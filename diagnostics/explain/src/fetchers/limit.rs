@@ -4,9 +4,10 @@
 //! activity, or lets several threads spend it at once.
 
 use minikafka_model::BrokerId;
-use minikafka_report::{Activities, AppendRate, BrokerFetchers, ReplicationThrottle};
+use minikafka_report::{Activities, AppendRate, BrokerFetchers, FetcherThread, ReplicationThrottle};
 
 use super::ListedThread;
+use crate::view::SLOW_APPEND_MS;
 
 /// The highest `minikafka.replica.fetch.max.in.flight`.
 const MAX_IN_FLIGHT: usize = 64;
@@ -14,6 +15,8 @@ const MAX_IN_FLIGHT: usize = 64;
 const MAX_THREADS: usize = 16;
 /// More threads are proposed only if the partitions are served in at least this many turns.
 const MIN_TURNS: f64 = 1.5;
+/// A link is full if a follower receives for this share of the time.
+const FULL_LINK_PERCENT: u32 = 75;
 /// A round trip of this length makes a follower lag even if its thread is mostly idle.
 const LONG_ROUND_TRIP_US: u64 = 100_000;
 
@@ -33,6 +36,11 @@ pub(crate) enum Limit {
     /// The thread or its settings are too new.
     Unmeasured,
     Throttle(Option<ReplicationThrottle>),
+    /// The thread is mostly idle, but a single append has taken this long.
+    SlowAppend {
+        leader: BrokerId,
+        ms: u64,
+    },
     /// The follower has to wait this long for any record, however few there are.
     Distance {
         leader: BrokerId,
@@ -74,6 +82,8 @@ pub(crate) enum Remedy {
     InFlight {
         fetches: usize,
         size: SizeLimit,
+        /// The present threads for each leader, if each response has all partitions, so that more would add nothing.
+        enough_threads: Option<usize>,
     },
     /// This many fetches in flight, so that a record need not wait for the previous fetch.
     Pipelining(usize),
@@ -98,14 +108,19 @@ pub(crate) enum SizeLimit {
     Response,
 }
 
-/// Judges `thread`, which is behind and is one of the `threads` of the `follower`.
+/// Judges `thread`, which is behind and is one of the `threads` of the `follower`. `reported` is the follower's own
+/// description of that thread.
 pub(super) fn find(
     follower: &BrokerFetchers,
     threads: &[ListedThread],
     thread: &ListedThread,
-    throttle: Option<&ReplicationThrottle>,
+    reported: &FetcherThread,
+    leader_report: Option<&BrokerFetchers>,
 ) -> (Limit, Remedy) {
     let ListedThread { leader, figures, .. } = *thread;
+    if reported.is_paused {
+        return (Limit::Paused, Remedy::Heal);
+    }
     if let Some(error) = &thread.error {
         return (Limit::NoStream { leader, error: error.clone() }, Remedy::Unknown);
     }
@@ -114,14 +129,22 @@ pub(super) fn find(
     }
 
     // Over a long link, a throttle refills during each round trip. It then shortens responses and delays none.
-    let largest = figures.shares.values().into_iter().max().unwrap_or(0);
-    if figures.shares.throttled == largest || (figures.is_throttled && throttle.is_some()) {
-        return (Limit::Throttle(throttle.cloned()), Remedy::HigherThrottle);
+    let throttled_lag: u64 = thread.partitions.iter().filter(|it| it.is_throttled).map(|it| it.lag).sum();
+    let shortens_responses = figures.is_throttled && throttled_lag > thread.lag / 2;
+    if shortens_responses || figures.shares.values().into_iter().max() == Some(figures.shares.throttled) {
+        let mut throttles = leader_report.into_iter().flat_map(|it| &it.throttles);
+        let throttle = throttles.find(|(id, _)| *id == thread.follower).map(|(_, throttle)| throttle.clone());
+        return (Limit::Throttle(throttle), Remedy::HigherThrottle);
     }
 
-    let (activity, percent) = main_activity(thread);
+    let (activity, percent) = main_activity(threads, thread);
     let round_trip_us = figures.round_trip_us.unwrap_or(0);
     let remedy = match activity {
+        // A leader that has stopped responding looks like a slow link, until the stream times out.
+        Activity::RoundTrip { .. } | Activity::Receiving if leader_report.is_none() => Remedy::Unknown,
+        Activity::Idle if reported.append_ms >= SLOW_APPEND_MS => {
+            return (Limit::SlowAppend { leader, ms: reported.append_ms }, Remedy::FasterDisk(None));
+        }
         Activity::Idle if round_trip_us >= LONG_ROUND_TRIP_US => {
             return (Limit::Distance { leader, round_trip_us }, Remedy::Nothing);
         }
@@ -137,7 +160,7 @@ pub(super) fn find(
 }
 
 /// The activity with the largest share, and that share.
-fn main_activity(thread: &ListedThread) -> (Activity, u8) {
+fn main_activity(threads: &[ListedThread], thread: &ListedThread) -> (Activity, u8) {
     let figures = thread.figures;
     let Activities { idle, round_trip, leader_read, receiving, appending, backing_off, unknown, .. } =
         figures.shares;
@@ -155,7 +178,13 @@ fn main_activity(thread: &ListedThread) -> (Activity, u8) {
     if figures.cpu_percent.is_some_and(|cpu| cpu > copying / 4) {
         shares.push((Activity::Computing, copying));
     } else {
-        shares.extend([(Activity::Receiving, receiving), (Activity::Appending, appending)]);
+        shares.push((Activity::Appending, appending));
+
+        // A link is not the limit while it carries nothing during the round trips.
+        let link_percent: u32 = threads.iter().map(|it| u32::from(it.figures.shares.receiving)).sum();
+        if link_percent >= FULL_LINK_PERCENT || u32::from(round_trip) < 100 - FULL_LINK_PERCENT {
+            shares.push((Activity::Receiving, receiving));
+        }
     }
     shares.into_iter().max_by_key(|(_, percent)| *percent).unwrap_or((Activity::Idle, idle))
 }
@@ -184,7 +213,11 @@ fn for_round_trip(follower: &BrokerFetchers, threads: &[ListedThread], thread: &
         SizeLimit::Response
     };
     match (figures.leaves_records, fetches > follower.max_in_flight) {
-        (true, true) => Remedy::InFlight { fetches, size },
+        (true, true) => {
+            let enough_threads =
+                if figures.leaves_partitions { None } else { Some(follower.threads_per_leader) };
+            Remedy::InFlight { fetches, size, enough_threads }
+        }
         (true, false) => Remedy::LargerResponses(size),
         (false, true) => Remedy::Pipelining(fetches),
         (false, false) => Remedy::Nothing,

@@ -47,6 +47,8 @@ pub struct ListedPartition {
     pub lag: u64,
     /// Whether it has lacked records for longer than healthy replication takes.
     pub is_behind: bool,
+    /// Whether a replication throttle applies to it.
+    pub is_throttled: bool,
 }
 
 /// What limits a follower that is behind, and what would help.
@@ -118,12 +120,18 @@ fn list_thread<'a>(
     let mut partitions = Vec::new();
     for (topic, indexes) in &thread.partitions {
         for &(partition, last_lag) in indexes {
-            let (lag, is_behind) = match lags.remove(&(follower, topic, partition)) {
-                Some(seen) => (seen.records.unwrap_or(last_lag), seen.is_behind),
-                None if has_leader_reported => (0, false),
-                None => (last_lag, last_lag > 0),
+            let (lag, is_behind, is_throttled) = match lags.remove(&(follower, topic, partition)) {
+                Some(seen) => (seen.records.unwrap_or(last_lag), seen.is_behind, seen.is_throttled),
+                None if has_leader_reported => (0, false, false),
+                None => (last_lag, last_lag > 0, false),
             };
-            partitions.push(ListedPartition { topic: topic.clone(), partition, lag, is_behind });
+            partitions.push(ListedPartition {
+                topic: topic.clone(),
+                partition,
+                lag,
+                is_behind,
+                is_throttled,
+            });
         }
     }
     ListedThread {
@@ -145,14 +153,7 @@ fn bottleneck(
 ) -> Option<Bottleneck> {
     let behind = threads.iter().zip(&report.threads).filter(|(thread, _)| thread.partitions_behind() > 0);
     let (worst, reported) = behind.max_by_key(|(thread, _)| thread.lag)?;
-    let mut throttles = reports.get(&worst.leader).into_iter().flat_map(|leader| &leader.throttles);
-    let throttle = throttles.find(|(follower, _)| *follower == worst.follower).map(|(_, throttle)| throttle);
-
-    let (limit, remedy) = if reported.is_paused {
-        (Limit::Paused, Remedy::Heal)
-    } else {
-        limit::find(report, threads, worst, throttle)
-    };
+    let (limit, remedy) = limit::find(report, threads, worst, reported, reports.get(&worst.leader).copied());
     Some(Bottleneck { follower: worst.follower, lag: threads.iter().map(|it| it.lag).sum(), limit, remedy })
 }
 

@@ -1,6 +1,6 @@
 //! What limits a follower's fetcher threads, and what would help.
 
-use minikafka_report::ByteRate;
+use minikafka_report::{ByteRate, Elapsed};
 
 use crate::fetchers::limit::{Activity, Limit, Remedy, SizeLimit};
 use crate::fetchers::{Bottleneck, WordedBottleneck};
@@ -73,11 +73,14 @@ impl Bottleneck {
                     _ => text!("its machine has idle cores", "它的机器还有空闲的 CPU 核"),
                 },
             ),
-            Remedy::InFlight { fetches, size } => text!(
-                "more fetches in flight ({IN_FLIGHT}={fetches}) or a higher {size} would help, and more threads \
-                 hardly or not at all",
-                "增加在途拉取（{IN_FLIGHT}={fetches}）或调高 {size} 会有帮助，增加线程几乎没有用",
+            Remedy::InFlight { fetches, size, enough_threads } => text!(
+                "more fetches in flight ({IN_FLIGHT}={fetches}) or a higher {size} would help{threads}",
+                "增加在途拉取（{IN_FLIGHT}={fetches}）或调高 {size} 会有帮助{threads}",
                 size = size,
+                threads = enough_threads.map(|count| text!(
+                    ", but not more threads than {count}",
+                    "，但线程数超过 {count} 没有用"
+                )),
             ),
             Remedy::Pipelining(fetches) => text!(
                 "each response has all that the leader had, so only more fetches in flight would shorten the wait \
@@ -141,6 +144,11 @@ impl Wording for Limit {
             Limit::Unmeasured => text!("its threads have only just started", "它的线程刚刚启动"),
             Limit::Throttle(None) => text!("a replication throttle limits it", "复制限流限制了它"),
             Limit::Throttle(Some(rate)) => text!("{rate} limits it", "{rate} 限制了它", rate = rate),
+            Limit::SlowAppend { leader, ms } => text!(
+                "an append of its thread for broker {leader} has taken {time}",
+                "它从 broker {leader} 拉取的线程有一次追加用了 {time}",
+                time = Elapsed(*ms),
+            ),
             Limit::Distance { leader, round_trip_us } => text!(
                 "it keeps up, but a round trip to broker {leader} takes {time}",
                 "它跟得上，但到 broker {leader} 的一次往返需要 {time}",
@@ -211,6 +219,7 @@ impl Limit {
             Limit::Unreported | Limit::Unmeasured => "unknown",
             Limit::NoThread | Limit::Paused | Limit::NoStream { .. } => "not_fetching",
             Limit::Throttle(_) => "throttle",
+            Limit::SlowAppend { .. } => "disk",
             Limit::Distance { .. } => "round_trip",
             Limit::Time { activity, .. } => match activity {
                 Activity::RoundTrip { .. } => "round_trip",

@@ -25,6 +25,7 @@ fn follower(partitions: i32, per_response: i32, shares: Activities<u8>) -> Broke
         partitions: [("t".to_owned(), (0..partitions).map(|index| (index, 10)).collect())].into(),
         error: None,
         is_paused: false,
+        append_ms: 0,
         figures,
     };
     BrokerFetchers {
@@ -37,9 +38,29 @@ fn follower(partitions: i32, per_response: i32, shares: Activities<u8>) -> Broke
     }
 }
 
-/// The limit, the remedy and the setting of the command. The leader has not reported.
+/// The report of the leader, by which each partition lacks ten records, and the first few are throttled.
+fn leader(follower: &BrokerFetchers, throttled: i32) -> BrokerFetchers {
+    let lag = |&(partition, _): &(i32, u64)| FollowerLag {
+        follower: BrokerId(2),
+        topic: "t".to_owned(),
+        partition,
+        records: Some(10),
+        is_behind: true,
+        is_throttled: partition < throttled,
+    };
+    BrokerFetchers {
+        followers: follower.threads[0].partitions["t"].iter().map(lag).collect(),
+        ..BrokerFetchers::default()
+    }
+}
+
+/// The limit, the remedy and the setting of the command.
 fn advice(follower: &BrokerFetchers) -> String {
-    let (_, bottlenecks) = list_fetchers(&[(BrokerId(2), follower)].into());
+    advice_from(&[(BrokerId(1), &leader(follower, 0)), (BrokerId(2), follower)].into())
+}
+
+fn advice_from(reports: &BTreeMap<BrokerId, &BrokerFetchers>) -> String {
+    let (_, bottlenecks) = list_fetchers(reports);
     let worded = bottlenecks[0].worded();
     let value = worded.command.as_deref().and_then(|it| it.split_once('=')).map_or("-", |(_, value)| value);
     format!("{} {} {value}", worded.limit, worded.remedy)
@@ -81,6 +102,10 @@ fn only_two_measurements_tell_what_threads_do_for_a_disk() {
     assert_eq!(advice(&earlier(1_050_000)), "disk disk -");
     assert_eq!(advice(&earlier(3_900_000)), "disk threads 2");
     assert_eq!(advice(&follower(1, 1, appending)), "disk disk -");
+
+    let mut without_backlog = earlier(1_050_000);
+    without_backlog.threads[0].figures.leaves_records = false;
+    assert_eq!(advice(&without_backlog), "disk threads_if_spare 2");
 }
 
 #[test]
@@ -98,6 +123,7 @@ fn the_lag_is_the_leaders_if_that_has_reported() {
         partition,
         records,
         is_behind: false,
+        is_throttled: false,
     };
     let leader =
         BrokerFetchers { followers: vec![lag(0, Some(500)), lag(1, None)], ..BrokerFetchers::default() };
@@ -106,4 +132,36 @@ fn the_lag_is_the_leaders_if_that_has_reported() {
         list_fetchers(&BTreeMap::from([(BrokerId(1), &leader), (BrokerId(2), &follower)]));
     assert_eq!(Vec::from_iter(threads[0].partitions.iter().map(|it| it.lag)), [500, 10, 0]);
     assert_eq!(bottlenecks, []);
+}
+
+#[test]
+fn a_throttle_is_the_limit_only_if_its_partitions_have_most_of_the_lag() {
+    let mut far = follower(8, 2, Activities { round_trip: 100, ..Activities::default() });
+    far.threads[0].figures.is_throttled = true;
+    let with =
+        |throttled| advice_from(&[(BrokerId(1), &leader(&far, throttled)), (BrokerId(2), &far)].into());
+    assert_eq!([with(1), with(5)], ["round_trip threads 4", "throttle throttle -"]);
+}
+
+#[test]
+fn a_narrow_link_that_rests_during_the_round_trips_is_not_full() {
+    let with = |round_trip, receiving| {
+        advice(&follower(1, 1, Activities { round_trip, receiving, ..Activities::default() }))
+    };
+    assert_eq!([with(45, 55), with(15, 85)], ["round_trip in_flight 4", "bandwidth bandwidth -"]);
+}
+
+#[test]
+fn one_slow_append_is_named_although_the_thread_was_idle() {
+    let mut idle = follower(1, 1, Activities { idle: 80, appending: 20, ..Activities::default() });
+    idle.threads[0].figures.round_trip_us = Some(200_000);
+    assert_eq!(advice(&idle), "round_trip nothing -");
+    idle.threads[0].append_ms = 1000;
+    assert_eq!(advice(&idle), "disk disk -");
+}
+
+#[test]
+fn a_leader_that_does_not_report_may_be_the_cause() {
+    let far = follower(8, 2, Activities { round_trip: 100, ..Activities::default() });
+    assert_eq!(advice_from(&[(BrokerId(2), &far)].into()), "round_trip unknown -");
 }
