@@ -8,7 +8,7 @@ SESSION = LAB["broker.session.timeout.ms"] / 1000
 MANAGER = "kafka_server_replicamanager_"
 CONTROLLER = "kafka_controller_kafkacontroller_"
 # Told only where there is something to tell.
-RARE = {"minikafka_fault_active", "minikafka_produce_failures_total", "minikafka_straggler_hold_remaining_seconds"}
+RARE = {"minikafka_fetcher_cpu_ratio", "minikafka_fault_active", "minikafka_produce_failures_total", "minikafka_straggler_hold_remaining_seconds"}
 
 
 def test_every_listed_metric_is_told_by_its_role_and_no_other(c, topic):

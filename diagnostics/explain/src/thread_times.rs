@@ -432,9 +432,9 @@ mod tests {
     fn many_quick_fetches_do_not_hide_a_link_that_has_become_slow() {
         let mut thread = Thread::new();
         (0..5000).for_each(|_| thread.fetch(leader(0, 0), 1, 0, 0));
-        (0..3).for_each(|_| {
-            thread.fetch(Some(LeaderTimes { is_full: true, ..LeaderTimes::default() }), 1000, 0, 0)
-        });
+        for _ in 0..3 {
+            thread.fetch(Some(LeaderTimes { is_full: true, ..LeaderTimes::default() }), 1000, 0, 0);
+        }
         let figures = thread.figures(0);
         assert_eq!((figures.round_trip_us, figures.leaves_partitions), (Some(1_000_000), true));
     }

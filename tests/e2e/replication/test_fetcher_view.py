@@ -190,6 +190,7 @@ def test_one_busy_partition_needs_fetches_in_flight(c):
     assert metrics("minikafka_fetcher_time_ratio", activity="round_trip") > 0.5
     assert metrics("minikafka_fetcher_round_trip_seconds") >= 0.2
     assert metrics("minikafka_fetcher_partitions") == 8
+    assert metrics("minikafka_fetcher_cpu_ratio") < 0.5
 
     assert follow(c, before) == f"{IN_FLIGHT}=4"
     rate_exceeds(c, 3 * rate(before))
