@@ -37,6 +37,7 @@ from secured import write_properties
 
 TOPIC_COUNT = 10
 STEP_SECONDS = 600
+WRITE_TIMEOUT_MS = 30_000
 POLL_SECONDS = 0.02
 RECORD_BYTES = 1000
 # How many batches the step that writes sends, and how many the follower then has to copy.
@@ -118,9 +119,7 @@ def produce(broker: Server, partitions: list[Partition], rounds: int) -> list[Pa
     batch = codec.batch(value=os.urandom(RECORD_BYTES), ts=int(time.time() * 1000))
     topic = string(partitions[0].topic)
     data = b"".join(struct.pack(">ii", it.number, len(batch)) + batch for it in partitions)
-    request = (
-        struct.pack(">hhii", -1, -1, STEP_SECONDS * 1000, 1) + topic + len(partitions).to_bytes(4) + data
-    )
+    request = struct.pack(">hhii", -1, -1, WRITE_TIMEOUT_MS, 1) + topic + len(partitions).to_bytes(4) + data
     failed: set[int] = set()
     with socket.create_connection(broker.address(), STEP_SECONDS) as connection:
         for _ in range(rounds):
@@ -374,9 +373,10 @@ def main() -> None:
 Three brokers and one controller hold ten topics with three replicas. Each batch has one record of {RECORD_BYTES:,} bytes, and
 is written with acks=all. The follower is paused while another {BATCHES:,} are written. CPU time is that of all four nodes.
 Each of Kafka's brokers has a heap of 3 GiB, and is warmed up by {args.warmup} s of writes; only the restarted one is cold.
+Both systems log at INFO. As in the clients, a write times out after 30 s.
 
-`tests/performance/many_partitions.py` measured {args.repeat} pairs of new clusters on {setup["at"][:10]},
-with {setup["cores"]} cores of {setup["processor"]}.""")
+`tests/performance/many_partitions.py` measured them on new clusters on {setup["at"][:10]}, with minikafka {setup["version"]}
+and {setup["cores"]} cores of {setup["processor"]}. Pairs of runs for each size: {args.repeat}.""")
 
 
 if __name__ == "__main__":
