@@ -139,6 +139,8 @@ class Row:
     # Whether the CPU time is that of the cluster, and not of the command.
     counts_cluster: bool = False
     runs_on_kafka: bool = False
+    # False for work that the last release cannot do.
+    runs_on_baseline: bool = True
     # Whether the items are records, all of which the topic must have received in the end.
     has_records: bool = True
     is_published: bool = False
@@ -168,7 +170,7 @@ def request_metadata(run: Run) -> None:
         for _ in range(METADATA_REQUESTS):
             connection.sendall(struct.pack(">i", len(request)) + request)
             size = int.from_bytes(responses.read(4))
-            assert len(responses.read(size)) == size > run.items * 20
+            assert len(responses.read(size)) == size > run.items * 20, f"{size} bytes from {run.side}"
 
 
 def call_ui(path: str, body: dict[str, str] | None = None, times: int = UI_REQUESTS) -> Callable[[Run], None]:
@@ -283,8 +285,9 @@ def partition_rows() -> Iterator[Row]:
     """What describes or creates partitions. An item is a partition."""
     row = functools.partial(Row, topic_flags="--partitions $N", share=0.001, has_records=False)
     yield row("topic describe", "$M topic describe $T", "kcat -L -b $B -t $T")
-    for command in ("topic describe $T -o json", "offsets $T", "explain", "cluster fetchers", "events"):
+    for command in ("topic describe $T -o json", "offsets $T", "explain", "events"):
         yield row(command.replace(" $T", ""), f"$M {command}")
+    yield row("cluster fetchers", "$M cluster fetchers", runs_on_baseline=False)
     yield row("kafka-topics --describe", tool("kafka-topics", "--bootstrap-server $B --describe"))
     yield row("kafka-get-offsets", END_OFFSETS)
 
@@ -342,7 +345,7 @@ def await_quiet(side: Side) -> None:
 def measure(row: Row, sides: dict[str, Side], directory: pathlib.Path, args: argparse.Namespace) -> str:
     items, ours = round(args.records * row.share), sides["ours"]
     runs = {"ours": (ours, row.work, items), "small": (ours, row.work, items // GROWTH)}
-    if "baseline" in sides:
+    if "baseline" in sides and row.runs_on_baseline:
         runs["baseline"] = (sides["baseline"], row.work, items)
     if row.kcat:
         runs["kcat"] = (ours, row.kcat, items)
