@@ -60,7 +60,7 @@ impl MetadataCache {
     }
 
     /// Returns the image for Metadata responses. It names this broker as a leader only once the local replica
-    /// has become the leader.
+    /// has become the leader, unless that replica's log has yet to be created.
     pub(crate) fn client_image(&self) -> Arc<Image> {
         self.for_clients.load_full()
     }

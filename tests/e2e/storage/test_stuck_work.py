@@ -255,3 +255,19 @@ def test_a_failover_does_not_wait_for_the_logs_of_a_large_topic():
             wait("broker 2 takes a write", lambda: write(c, "other", at=2) is None)
             assert count_large_logs(slow) < 1000
         wait("it creates the others", lambda: count_large_logs(slow) == 1000)
+
+
+@pytest.mark.slow
+def test_clients_see_a_large_topic_before_all_its_logs_exist():
+    with cluster(1) as c:
+        broker = c.brokers[1]
+
+        def listed():
+            topics = ask(broker, "Metadata", 12, {"Topics": None})["Topics"]
+            return [len(it["Partitions"]) for it in topics if it["Name"] == "large"]
+
+        with failing_calls(broker, None, "mkdir,mkdirat", "delay_enter=100ms"):
+            create_large_topic(c, [1])
+            assert wait("the topic is listed", listed) == [1000]
+            assert count_large_logs(broker) < 1000
+        assert not produce_all(c.bootstrap, "large", [b"a"], partition=999)[0][1]

@@ -76,9 +76,6 @@ impl<H: Clone> LogManager<H> {
         let next = Vec::from_iter(next);
         self.open_logs(rt, logs, next.iter().map(|at| (*at, Source::New)).collect());
         logs.update_replicas(rt, &next);
-        if logs.uncreated.is_empty() {
-            rt.leaders_ready();
-        }
     }
 
     /// Applies the change that has led to `logs.image`.
@@ -98,11 +95,10 @@ impl<H: Clone> LogManager<H> {
         let hosted = Vec::from_iter(changed.iter().copied().filter(|at| logs.hosted.contains_key(at)));
         logs.update_being_added(hosted);
 
-        // Clients wait only for the leaders. They see a large topic once it has its logs, or with the next change.
+        // Clients wait only for the leaders that have a log. As in Kafka, they see a large topic at once, and
+        // retry a partition whose log has yet to be created.
         logs.update_replicas(rt, plan.lead.keys());
-        if left.is_empty() {
-            rt.leaders_ready();
-        }
+        rt.leaders_ready();
         logs.update_replicas(rt, plan.follow.keys());
         self.note_final_log_ends(rt, logs, plan.follow.keys());
 
