@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use minikafka_model::BrokerId;
 use minikafka_report::{BrokerFetchers, FollowerLag, ReplicationThrottle};
 
-use super::{Explainer, NOTICEABLE_LAG};
+use super::Explainer;
+use super::broker::NOTICEABLE_LAG;
 
 impl Explainer {
     pub(crate) fn fetcher_report(&self) -> BrokerFetchers {
