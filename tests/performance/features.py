@@ -319,7 +319,7 @@ def sample(
         return side.cpu() if row.counts_cluster else commands.ru_utime + commands.ru_stime
 
     run = Run(side, next(TOPICS), file, items)
-    run.shell(f"$M topic create $T {row.topic_flags} && {row.prepare or 'true'}")
+    run.shell(f"$M topic create $T {row.topic_flags} && $M wait leader $T && {row.prepare or 'true'}")
     await_quiet(side)
     before, started = cpu(), time.monotonic()
     run.shell(work) if isinstance(work, str) else work(run)

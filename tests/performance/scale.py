@@ -115,6 +115,10 @@ class Check:
             topic = {"Name": name, "NumPartitions": self.per_topic, "ReplicationFactor": 3}
             response = ask(self.live()[0], "CreateTopics", 7, {"Topics": [topic], "timeoutMs": 30000})
             assert response["Topics"][0]["ErrorCode"] == 0, response
+        # The metadata lists a partition before its log exists, and `write` does not retry.
+        for name in TOPICS:
+            flags = ["-b", self.cluster.bootstrap, "--timeout", f"{TIMEOUT}s"]
+            subprocess.run([BINARY, "wait", "leader", name, *flags], stdout=subprocess.DEVNULL, check=True)
 
     def delete(self) -> None:
         request = {"Topics": [{"Name": name} for name in TOPICS], "TimeoutMs": 30000}

@@ -48,24 +48,34 @@ pub(super) async fn check(
 ) -> Outcome<ConditionState> {
     let brokers = &flags.brokers()?;
     let nodes = client.admin().describe_cluster().await?.nodes;
+    let is_selected = |state: &MetadataPartition| index.is_none_or(|index| index == state.partition_index);
     let requests = nodes.iter().filter(|(_, node)| node.fenced != Some(true)).map(|(id, node)| async move {
-        let response = timeout(BROKER_TIMEOUT, brokers.describe_topic_at(&node.broker.address, topic)).await;
-        Some((id.0, response.ok()?.ok()?))
+        let address = &node.broker.address;
+        let described =
+            timeout(BROKER_TIMEOUT, brokers.describe_topic_at(address, topic)).await.ok()?.ok()?;
+        let led = described.partitions.iter().filter(|it| is_selected(it) && it.leader_id == id.0);
+        let led = Vec::from_iter(led.map(|it| it.partition_index));
+        // Only a refusal counts, because a leader with a slow disk is still the leader.
+        let refused = timeout(BROKER_TIMEOUT, brokers.refused_at(address, topic, &led)).await;
+        Some((id.0, described, BTreeSet::from_iter(refused.ok().and_then(Result::ok).unwrap_or_default())))
     });
     let responses = Vec::from_iter(join_all(requests).await.into_iter().flatten());
 
     let mut views = Vec::new();
-    for (broker, described) in &responses {
-        let partitions =
-            described.partitions.iter().filter(|it| index.is_none_or(|i| i == it.partition_index));
-        views.extend(partitions.map(|state| (state, state.leader_id == *broker)));
+    for (broker, described, refused) in &responses {
+        let leads = |state: &MetadataPartition| {
+            state.leader_id == *broker && !refused.contains(&state.partition_index)
+        };
+        views.extend(
+            described.partitions.iter().filter(|it| is_selected(it)).map(|state| (state, leads(state))),
+        );
     }
     // The last view of a partition replaces the others in the map.
     views.sort_by_key(|(state, is_of_leader)| (state.leader_epoch, *is_of_leader));
     let newest = BTreeMap::from_iter(views.into_iter().map(|view| (view.0.partition_index, view)));
 
     if newest.is_empty() {
-        let code = responses.first().map(|(_, described)| ErrorCode::from_code(described.error_code));
+        let code = responses.first().map(|(_, described, _)| ErrorCode::from_code(described.error_code));
         return Ok(Err(match (code, index) {
             (None, _) => "no broker responds at its advertised address".to_owned(),
             (Some(Some(ErrorCode::None)), Some(index)) => format!("topic {topic} has no partition {index}"),

@@ -235,12 +235,13 @@ def count_large_logs(broker):
 
 
 @pytest.mark.slow
-def test_wait_healthy_waits_for_the_logs_of_created_topics():
+@pytest.mark.parametrize(("condition", "replicas"), [("healthy", [1, 2]), ("leader large", [2, 1])])
+def test_wait_waits_for_the_logs_of_created_topics(condition, replicas):
     with cluster(1, replicas=(1, 2)) as c:
         slow = c.brokers[2]
         with failing_calls(slow, None, "mkdir,mkdirat", "delay_enter=20ms"):
-            create_large_topic(c, [1, 2])
-            minikafka("wait healthy --timeout 120s", bootstrap=c.bootstrap)
+            create_large_topic(c, replicas)
+            minikafka(f"wait {condition} --timeout 120s", bootstrap=c.bootstrap)
             assert count_large_logs(slow) == 1000
 
 

@@ -38,6 +38,8 @@ pub(crate) async fn create_if_missing(
         None => return Err(Failure::error(format!("the broker's response omits topic {name}"))),
     };
     wait_until_in_sync(client, name).await?;
+    // The metadata lists a large topic before its logs exist. This lookup is retried until they do.
+    offsets(client, name, OffsetSpec::Earliest).await?;
     Ok(created)
 }
 

@@ -13,6 +13,7 @@ use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation;
 use minikafka_model::error_text::is_query_denied;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
+use minikafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use minikafka_wire::metadata::{MetadataRequest, MetadataTopic, RequestTopic};
 use minikafka_wire::{Frame, Request, WireError, decode_response, encode_request};
 use serde::de::DeserializeOwned;
@@ -24,6 +25,7 @@ use crate::client_builder::builder;
 use crate::client_file::ClientKind;
 use crate::failure::{Declined, Failure, Kind, Outcome};
 use crate::flags::{Connection, bare_address};
+use crate::observe::{CONSUMER_REPLICA_ID, EARLIEST_TIMESTAMP};
 use crate::permission::{Permission, denial_hint};
 use crate::runtime::run;
 use crate::target::Source;
@@ -46,6 +48,8 @@ pub(crate) const CLIENT: &str = "minikafka-cli";
 const EXEMPT_CLIENT: &str = "minikafka-lab";
 /// The first version of Metadata with leader epochs. Kafka has served it since 2.1.
 const METADATA_WITH_EPOCHS: i16 = 7;
+/// The oldest version of ListOffsets that Kafka 4 serves.
+const OLDEST_LIST_OFFSETS: i16 = 1;
 const CORRELATION_ID: i32 = 1;
 
 /// Returns the JSON of `/v1/ROUTE?PARAMS` from the first bootstrap server that responds. Blocks.
@@ -114,6 +118,34 @@ impl Brokers {
         let mut connection = QueryConnection::open(&self.connector, address).await?;
         let mut response = connection.request(&request, METADATA_WITH_EPOCHS).await?;
         response.topics.pop().ok_or_else(|| io::Error::other("the response omits the topic"))
+    }
+
+    /// Returns those of `partitions` that the broker at `address` refuses to serve as their leader. A broker's
+    /// metadata names it as the leader of a new partition before it has created the log.
+    pub async fn refused_at(
+        &self,
+        address: &Address,
+        topic: &str,
+        partitions: &[i32],
+    ) -> io::Result<Vec<i32>> {
+        let lookup = |&partition_index| ListOffsetsPartition {
+            partition_index,
+            timestamp: EARLIEST_TIMESTAMP,
+            ..ListOffsetsPartition::default()
+        };
+        let topic =
+            ListOffsetsTopic { name: topic.to_owned(), partitions: partitions.iter().map(lookup).collect() };
+        let request = ListOffsetsRequest {
+            replica_id: CONSUMER_REPLICA_ID,
+            topics: vec![topic],
+            ..ListOffsetsRequest::default()
+        };
+
+        let mut connection = QueryConnection::open(&self.connector, address).await?;
+        let response = connection.request(&request, OLDEST_LIST_OFFSETS).await?;
+        let results = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let refused = results.filter(|it| it.error_code == ErrorCode::NotLeaderOrFollower.code());
+        Ok(refused.map(|it| it.partition_index).collect())
     }
 
     /// Like [`Brokers::query`], inside a runtime.

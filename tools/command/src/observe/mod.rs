@@ -35,6 +35,7 @@ use tokio::time::{Instant, sleep};
 use crate::diagnostics::Brokers;
 use crate::failure::{Failure, Outcome};
 use collector::Collector;
+pub(crate) use offsets::{CONSUMER_REPLICA_ID, EARLIEST_TIMESTAMP};
 
 /// Setting this to `protocol` makes `explain` use only standard Kafka requests, even on minikafka.
 const EVIDENCE_VARIABLE: &str = "MINIKAFKA_EXPLAIN_EVIDENCE";

@@ -27,9 +27,9 @@ const REMOTE_TIMEOUT_MS: i32 = 2000;
 
 // The special values of ListOffsets, with Kafka's names.
 const LATEST_TIMESTAMP: i64 = -1;
-const EARLIEST_TIMESTAMP: i64 = -2;
+pub(crate) const EARLIEST_TIMESTAMP: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-const CONSUMER_REPLICA_ID: i32 = -1;
+pub(crate) const CONSUMER_REPLICA_ID: i32 = -1;
 const DEBUGGING_REPLICA_ID: i32 = -2;
 const NO_LEADER_EPOCH: i32 = -1;
 const READ_UNCOMMITTED: i8 = 0;
