@@ -11,6 +11,7 @@ excess over the new cluster's. The data is below TMPDIR.
 
 import argparse
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -47,6 +48,13 @@ def peak_megabytes(node: Node) -> float:
 def cpu_seconds(node: Node) -> float:
     fields = pathlib.Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def serves(broker: Node, topic: str, partitions: list[int]) -> bool:
+    wanted = [{"PartitionIndex": it, "Timestamp": -2} for it in partitions]
+    request = {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": wanted}]}
+    [found] = ask(broker, "ListOffsets", 1, request)["Topics"]
+    return not any(it["ErrorCode"] for it in found["Partitions"])
 
 
 class Check:
@@ -115,10 +123,10 @@ class Check:
             topic = {"Name": name, "NumPartitions": self.per_topic, "ReplicationFactor": 3}
             response = ask(self.live()[0], "CreateTopics", 7, {"Topics": [topic], "timeoutMs": 30000})
             assert response["Topics"][0]["ErrorCode"] == 0, response
+        self.await_in_sync()
         # The metadata lists a partition before its log exists, and `write` does not retry.
-        for name in TOPICS:
-            flags = ["-b", self.cluster.bootstrap, "--timeout", f"{TIMEOUT}s"]
-            subprocess.run([BINARY, "wait", "leader", name, *flags], stdout=subprocess.DEVNULL, check=True)
+        for broker, name, led in self.by_leader():
+            eventually("the logs exist", functools.partial(serves, broker, name, led), TIMEOUT, every=0.2)
 
     def delete(self) -> None:
         request = {"Topics": [{"Name": name} for name in TOPICS], "TimeoutMs": 30000}
@@ -188,7 +196,6 @@ def measure_partitions(cluster: Cluster, partitions: int) -> Sample:
     check = Check(cluster, partitions, quiet=True)
     with check.step("create"):
         check.create()
-        check.await_in_sync()
     with check.step("write"):
         check.write("<record>")
     with check.step("read"):
